@@ -18,6 +18,7 @@ from klamm.kproto.record_encoding import CorruptBatch
 from klamm.registry.json_text import compact_json, read_json
 from klamm.reply import Reply
 from klamm.rest.call import Call
+from klamm.rest.cluster import Cluster
 from klamm.rest.errors import RestError
 from klamm.rest.v3_records import parse_time
 from klamm.rest.values import as_base64
@@ -28,7 +29,6 @@ if TYPE_CHECKING:
     from klamm.http.streamed_body import StreamedBody
     from klamm.log.io_thread import IoThread
     from klamm.metadata.image.topics import TopicImage
-    from klamm.rest.cluster import Cluster
     from klamm.rest.schema_values import SchemaValues
     from klamm.steps import Steps, Work
 
@@ -135,6 +135,8 @@ class _Stream:
         self._left = query.limit
 
     def run(self, cluster: Cluster, body: StreamedBody) -> Work[None]:
+        if self._query.follows:  # a waiting fetch holds up the later requests of its connection
+            cluster = Cluster(cluster.broker)
         try:
             yield from self._read(cluster, body)
             body.close()
@@ -145,6 +147,8 @@ class _Stream:
             log.exception("the records of %s are incomplete", self._topic.name)
         finally:
             body.abort()  # unless it is closed
+            if self._query.follows:
+                cluster.close()
 
     def _read(self, cluster: Cluster, body: StreamedBody) -> Work[None]:
         clock, timeout_ms = cluster.broker.clock, self._query.timeout_ms

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
+from compat.waiting import eventually
 from klamm.http.client import HttpClient
 from klamm.http.message import Request
 from klamm.kproto.messages.create_acls import CreateAclsRequest
@@ -25,6 +26,7 @@ from klamm.presets.certificates import certificates
 from klamm.registry.json_text import read_json
 from klamm.seams import SystemClock, TlsClientNetwork
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
+from klamm.server.network.transaction_channels import TransactionChannels
 from tests.loop_watchdog import LoopWatchdog
 from tests.served_node import ServedNode, served_node
 from tests.server.security.test_sasl_listener import SETTINGS as SASL
@@ -484,6 +486,16 @@ class TestReading:
             await served.produce("orders", b'{"a": 1}')
         assert [row["value"] for row in reading.result()] == [{"a": 1}, {"a": 1}]
         assert await read(served, "from=latest&follow=1&timeout_ms=1") == []
+
+    async def test_waiting_readers_hold_up_nothing_at_another_broker(
+        self, served: ServedNode, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        monkeypatch.setattr(TransactionChannels, "open", lambda self, *arguments: self._others.open(*arguments))
+        monkeypatch.setattr("klamm.rest.reading._WAIT_MS", 600_000)
+        readers = [asyncio.ensure_future(read(served, "partition=0&follow=1&limit=1")) for _ in range(2)]
+        await eventually(lambda: sum(len(replica.waiters) for replica in served.node.broker.replicas) == 2)
+        assert (await call(served, "POST", "/topics/orders/partitions/0", {"records": [{"value": 1}]}, JSON))[0] == 200
+        assert [rows[0]["value"] for rows in await asyncio.gather(*readers)] == [1, 1]
 
     @pytest.mark.parametrize(
         ("query", "message"),

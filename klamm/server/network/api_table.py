@@ -31,17 +31,6 @@ class Responder(Enum):
     """Any replica of the metadata log, which may refer to the leader."""
 
 
-class Pipelining(Enum):
-    """What later requests of the same connection wait for."""
-
-    RESPONSE = auto()
-    """The response, as the request may have effects until then."""
-    NOTHING = auto()
-    """The request takes effect at once; its response waits for others."""
-    PIPELINED = auto()
-    """Requests of this API take effect in order without waiting; those of other APIs wait for the response."""
-
-
 class Split(NamedTuple):
     """A request that lists independent elements: the handler gets a few at a time, and their results are joined."""
 
@@ -63,7 +52,8 @@ class Row(NamedTuple):
     responder: Responder
     access: Access
     quota: Quota = Quota.REQUEST
-    pipelining: Pipelining = Pipelining.RESPONSE
+    is_pipelined: bool = False
+    """Requests of this API take effect in order without waiting for each other's responses. All others wait."""
     split: Split | None = None
     has_short_responses: bool = False
     """Responses are no larger than the requests, apart from records."""
@@ -78,8 +68,8 @@ _INTERNAL: Final = on_cluster(Operation.CLUSTER_ACTION)
 
 # fmt: off
 ROWS: Final[dict[int, Row]] = {
-    apis.PRODUCE: Row("produce", _NODE, rules.PRODUCE, Quota.PRODUCE, Pipelining.PIPELINED, has_short_responses=True),
-    apis.FETCH: Row("fetch", _NODE, rules.FETCH, Quota.FETCH, Pipelining.NOTHING, has_short_responses=True,
+    apis.PRODUCE: Row("produce", _NODE, rules.PRODUCE, Quota.PRODUCE, is_pipelined=True, has_short_responses=True),
+    apis.FETCH: Row("fetch", _NODE, rules.FETCH, Quota.FETCH, has_short_responses=True,
         on_controller=Row("quorum_request", _QUORUM, _INTERNAL, Quota.EXEMPT, has_short_responses=True)),
     apis.LIST_OFFSETS: Row("list_offsets", _NODE, on_topics(_DESCRIBE)),
     apis.METADATA: Row("metadata", _NODE, rules.METADATA),
@@ -87,10 +77,10 @@ ROWS: Final[dict[int, Row]] = {
     apis.OFFSET_FETCH: Row("offset_fetch", _NODE, rules.OFFSET_FETCH, split=Split("groups", "groups", since=8)),
     apis.FIND_COORDINATOR: Row("find_coordinator", _NODE, rules.FIND_COORDINATOR,
         split=Split("coordinator_keys", "coordinators", since=4)),
-    apis.JOIN_GROUP: Row("join_group", _NODE, on_group(_READ), pipelining=Pipelining.NOTHING),
+    apis.JOIN_GROUP: Row("join_group", _NODE, on_group(_READ)),
     apis.HEARTBEAT: Row("heartbeat", _NODE, on_group(_READ), has_short_responses=True),
     apis.LEAVE_GROUP: Row("leave_group", _NODE, on_group(_READ), split=Split("members", "members", since=3)),
-    apis.SYNC_GROUP: Row("sync_group", _NODE, on_group(_READ), pipelining=Pipelining.NOTHING, has_short_responses=True),
+    apis.SYNC_GROUP: Row("sync_group", _NODE, on_group(_READ), has_short_responses=True),
     apis.DESCRIBE_GROUPS: Row("describe_groups", _NODE, on_group(_DESCRIBE, "groups"), split=Split("groups", "groups")),
     apis.LIST_GROUPS: Row("list_groups", _NODE, rules.LIST_GROUPS),
     apis.SASL_HANDSHAKE: Row("sasl_handshake", _NODE, NO_CHECK),
@@ -175,8 +165,8 @@ ROWS: Final[dict[int, Row]] = {
     apis.ADD_RAFT_VOTER: Row("quorum_request", _CONTROLLER, on_cluster(_ALTER)),
     apis.REMOVE_RAFT_VOTER: Row("quorum_request", _CONTROLLER, on_cluster(_ALTER)),
     apis.UPDATE_RAFT_VOTER: Row("quorum_request", _QUORUM, _INTERNAL, Quota.EXEMPT),
-    apis.SHARE_FETCH: Row("share_fetch", _NODE, rules.SHARE_FETCH, Quota.FETCH, Pipelining.NOTHING),
-    apis.SHARE_ACKNOWLEDGE: Row("share_acknowledge", _NODE, rules.SHARE_FETCH, pipelining=Pipelining.NOTHING),
+    apis.SHARE_FETCH: Row("share_fetch", _NODE, rules.SHARE_FETCH, Quota.FETCH),
+    apis.SHARE_ACKNOWLEDGE: Row("share_acknowledge", _NODE, rules.SHARE_FETCH),
     apis.INITIALIZE_SHARE_GROUP_STATE: Row("initialize_share_group_state", _NODE, _INTERNAL, Quota.EXEMPT,
         split=Split("topics", "results")),
     apis.READ_SHARE_GROUP_STATE: Row("read_share_group_state", _NODE, _INTERNAL, Quota.EXEMPT,

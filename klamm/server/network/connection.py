@@ -1,10 +1,10 @@
 """One client's connection: it receives requests, and sends their responses in the same order.
 
-All connections of a listener read into one scratch buffer. As in Kafka, a request sees the effects of the earlier ones
-of its connection: it is served once they have their responses. It does not wait for requests that only wait themselves
-(long polls), nor Produce for Produce, so that pipelines stay fast. The rest of a long pipeline is served in later turns
-of the event loop. All responses of one read event are sent in one write. A connection is not read while its peer does
-not read, while it has too many pending requests or no quota left, or while the node lacks memory.
+All connections of a listener read into one scratch buffer. As in Kafka, a request is served once the earlier ones of
+its connection have their responses, long polls too: it sees their effects, and its response shows no older state than
+theirs. Only Produce does not wait for Produce, so that pipelines stay fast. The rest of a long pipeline is served in
+later turns of the event loop. All responses of one read event are sent in one write. A connection is not read while its
+peer does not read, while it has too many pending requests or no quota left, or while the node lacks memory.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from klamm.kproto.frame import SCRATCH_BYTES, FrameReader, SpareBuffers
 from klamm.kproto.schema import RecordBytes
 from klamm.reply import Reply
 from klamm.request import ANONYMOUS
-from klamm.server.network.api_table import ROWS, SMALL_FRAME_BYTES, Pipelining
+from klamm.server.network.api_table import ROWS
 from klamm.server.network.memory import READ_BYTES, RequestMemory
 from klamm.stream import Stream
 
@@ -35,15 +35,13 @@ MAX_IN_FLIGHT_BYTES: Final = 8 * 1024 * 1024
 _PEER, _IN_FLIGHT, _MEMORY, _CLOSING, _ORDER, _MUTED = 1, 2, 4, 8, 16, 32
 """Reasons not to read."""
 _PRODUCE: Final = b"\0\0"
-_PIPELINING: Final = {key: row.pipelining for key, row in ROWS.items()}
+_PIPELINED: Final = frozenset(key for key, row in ROWS.items() if row.is_pipelined)
 
 
 class Hooks(Protocol):
     """What a connection needs of the listener that accepted it."""
 
     request_size_max: int
-    is_in_order: bool
-    """Whether requests see the effects of earlier ones of their connection. Requests between nodes need not."""
     memory: RequestMemory
     scratch: memoryview
     """SCRATCH_BYTES to read into. Each event loop has its own, as it may run on another thread."""
@@ -81,12 +79,11 @@ class Hooks(Protocol):
 class _Slot:
     """The place of a pending request in the order of responses. `api_key`: -1 for none."""
 
-    __slots__ = ("api_key", "held_bytes", "pipelining", "response")
+    __slots__ = ("api_key", "held_bytes", "response")
 
-    def __init__(self, api_key: int, pipelining: Pipelining, held_bytes: int) -> None:
+    def __init__(self, api_key: int, held_bytes: int) -> None:
         self.response: Encoded | None = None
         self.api_key = api_key
-        self.pipelining = pipelining
         self.held_bytes = held_bytes
 
 
@@ -117,7 +114,7 @@ class Connection(Stream):
         self._slots: deque[_Slot] = deque()
         self._postponed: list[RecordBytes] = []  # the frames after those of the slots: a large one, or small ones
         self._postponed_bytes = 0  # the size of a large one
-        self._produce_count = self._command_count = 0  # pending requests that may have effects
+        self._pending_count = 0  # the slots without a response
         self._in_flight_bytes = 0
         self._out: Encoded = []
         self._eof = False
@@ -198,6 +195,7 @@ class Connection(Stream):
         self._hooks.memory.give(self._postponed_bytes + sum(slot.held_bytes for slot in self._slots))
         self._postponed_bytes = 0
         self._slots.clear()
+        self._pending_count = 0
         self._postponed.clear()
         if rest:
             self._serve_rest(rest)
@@ -273,8 +271,8 @@ class Connection(Stream):
 
         uvloop starts to read even if `connection_made` pauses. So all requests wait for one that has no response.
         """
-        self._slots.append(_Slot(-1, Pipelining.RESPONSE, 0))
-        self._command_count += 1
+        self._slots.append(_Slot(-1, 0))
+        self._pending_count += 1
 
     # --- serving
 
@@ -288,24 +286,20 @@ class Connection(Stream):
                 self._out += response
                 return
             size = 0
-        api_key = int.from_bytes(frame[:2], "big")
-        slot = _Slot(api_key, _pipelining(api_key, len(frame)), size)
+        slot = _Slot(int.from_bytes(frame[:2], "big"), size)
         self._add(slot)
         if isinstance(response, Reply):
-            self._count(slot.pipelining, 1)
+            self._pending_count += 1
             response.then(lambda result: self._resolved(slot, result))
         else:
             slot.response = response
 
     def _must_wait(self, frame: RecordBytes) -> bool:
-        """Whether a request could miss effects of pending ones."""
-        if not self._hooks.is_in_order:
+        """Whether a request waits for the responses to pending ones."""
+        if not self._pending_count:
             return False
-        if self._command_count > 0:
-            return True
-        if not self._produce_count:
-            return False
-        return _pipelining(int.from_bytes(frame[:2], "big"), len(frame)) is not Pipelining.PIPELINED
+        api_key = int.from_bytes(frame[:2], "big")
+        return api_key not in _PIPELINED or api_key != self._slots[-1].api_key
 
     def _postpone(self, frame: memoryview, size: int) -> None:
         """Keep a request until its turn. Later read events wait."""
@@ -352,12 +346,6 @@ class Connection(Stream):
         if self._is_full:
             self.pause(_IN_FLIGHT)
 
-    def _count(self, pipelining: Pipelining, change: int) -> None:
-        if pipelining is Pipelining.PIPELINED:
-            self._produce_count += change
-        elif pipelining is Pipelining.RESPONSE:
-            self._command_count += change
-
     def _resolved(self, slot: _Slot, result: Encoded | Exception) -> None:
         if self.transport is None:
             return
@@ -366,7 +354,7 @@ class Connection(Stream):
             return
         self.active_s = self._now()
         slot.response = result
-        self._count(slot.pipelining, -1)
+        self._pending_count -= 1
         if self._postponed:
             self._serve_later()  # not now: the code that resolved the reply may not have finished
         self._flush()
@@ -436,13 +424,6 @@ class Connection(Stream):
     def give_up(self) -> None:
         self._hooks.fault(self, ProtocolError("its incomplete request holds memory that other requests need"))
         self.abort()
-
-
-def _pipelining(api_key: int, frame_bytes: int) -> Pipelining:
-    pipelining = _PIPELINING.get(api_key, Pipelining.RESPONSE)
-    if pipelining is Pipelining.NOTHING and frame_bytes > SMALL_FRAME_BYTES:
-        return Pipelining.RESPONSE
-    return pipelining
 
 
 ConnectionFactory = Callable[[], Connection]

@@ -74,7 +74,6 @@ class Listener:
         read_done: Callable[[], None],
         quotas: ConnectionQuotas | None = None,
         *,
-        is_in_order: bool = True,
         tls: TlsContext | None = None,
     ) -> None:
         """`tls`: None if connections are not encrypted."""
@@ -82,7 +81,6 @@ class Listener:
         self.memory = memory
         self.limits = limits
         self.request_size_max = limits.request_size_max
-        self.is_in_order = is_in_order
         self.scratch = memoryview(bytearray(SCRATCH_BYTES))
         self.spares = SpareBuffers()
         self.read_done = read_done

@@ -92,7 +92,6 @@ class NodeListeners:
             self._limits,
             self._read_done,
             self._quotas if is_for_clients else self._controller_quotas,
-            is_in_order=is_for_clients,
             tls=tls,
         )
         if is_for_clients:

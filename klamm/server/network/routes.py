@@ -16,7 +16,7 @@ from klamm.kproto.frame import SCRATCH_BYTES
 from klamm.kproto.schema import Message, Struct
 from klamm.log.descriptors import DESCRIPTORS
 from klamm.reply import Reply
-from klamm.server.network.api_table import SMALL_FRAME_BYTES, Pipelining, Responder, Row, find_row
+from klamm.server.network.api_table import SMALL_FRAME_BYTES, Responder, Row, find_row
 
 if TYPE_CHECKING:
     from klamm.request import RequestContext
@@ -85,7 +85,7 @@ class Route:
         api = self.api = APIS[key]
         self.row = row
         self.is_forwarded = listener == apis.BROKER and row.responder is Responder.CONTROLLER
-        self.is_pipelined = row.pipelining is Pipelining.PIPELINED
+        self.is_pipelined = row.is_pipelined
         # Requests of Produce are mostly records.
         self.small_frame_bytes = SCRATCH_BYTES if self.is_pipelined else SMALL_FRAME_BYTES
         self.has_short_responses = row.has_short_responses

@@ -305,25 +305,21 @@ class Waiting:
         self.replies[data].resolve([frame(data)])
 
 
-async def test_a_request_sees_the_effects_of_earlier_ones() -> None:
-    """Only Produce is served while a Produce is pending, and every API while a request only waits."""
+async def test_a_request_waits_for_the_responses_to_earlier_ones() -> None:
+    """Only Produce is served while a Produce is pending."""
     handler = Waiting()
     server = FakeServer(handler)
     large = PRODUCE + b"large" * 20000
-    requests = [FETCH + b"1", large, PRODUCE + b"2", METADATA + b"3", PRODUCE + b"4", METADATA + b"5"]
+    requests = [FETCH + b"0", FETCH + b"1", large, PRODUCE + b"3", METADATA + b"4", PRODUCE + b"5", METADATA + b"6"]
     async with listening(server) as (_, port):
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(b"".join(map(frame, requests)))
-        await eventually(lambda: len(server.seen) == 3)
-        for done, served in ((large, 3), (PRODUCE + b"2", 4), (METADATA + b"3", 5), (PRODUCE + b"4", 6)):
-            handler.resolve(done)
+        for served, done in zip((1, 2, 4, 4, 5, 6, 7), requests, strict=True):
             await eventually(lambda wanted=served: len(server.seen) >= wanted)
             for _ in range(20):
                 await asyncio.sleep(0)
-            assert len(server.seen) == served
-        assert server.seen == requests
-        handler.resolve(requests[0])
-        handler.resolve(requests[-1])
+            assert server.seen == requests[:served]
+            handler.resolve(done)
         expected = b"".join(map(frame, requests))
         assert await reader.readexactly(len(expected)) == expected
         writer.close()
