@@ -73,7 +73,7 @@ def field_line(field: Schema, within: Range, **by_hand: Any) -> str:
         arguments["ignorable"] = "True"
     if field.get("flexibleVersions") == "none":
         arguments["flexible"] = "False"
-    arguments |= {name: f'"{value}"' if isinstance(value, str) else repr(value) for name, value in by_hand.items()}
+    arguments |= {name: repr(value).replace("'", '"') for name, value in by_hand.items()}
     return f"{snake_case(field['name'])}: {annotation}{_value(field, there, within, arguments)}"
 
 

@@ -1,6 +1,6 @@
 """Writes the messages of a release into klamm/kproto: new ones whole, of others the lines whose meaning changed.
 
-Docstrings, `formerly` and `encoded` are written by hand and stay.
+Docstrings and `encoded` are written by hand and stay. A renamed field keeps its former names in `formerly`.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 import ast
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from compat.release.declarations import (
     EMPTY,
@@ -16,6 +16,7 @@ from compat.release.declarations import (
     field_line,
     field_of,
     meaning,
+    meet,
     message_header,
     parse_line,
     snake_case,
@@ -25,7 +26,7 @@ from compat.release.declarations import (
 )
 from compat.release.source import Source, import_used, insert_sorted, shared_letters, value_of
 from klamm.kproto import schema as language
-from klamm.kproto.fields import Range, parse_range
+from klamm.kproto.fields import Field, Range, parse_range
 
 _INDENT: Final = "    "
 _ALIKE_LETTERS: Final = 8
@@ -104,6 +105,8 @@ class _Module:
         imports = (node for node in self.source.tree.body if isinstance(node, ast.ImportFrom))
         self._settled = {alias.name for node in imports for alias in node.names}
         """Structs at the top of the module that need no further look."""
+        self._released = EMPTY
+        """The versions that the message which is being merged had before."""
 
     def merge(self, message: Schema) -> None:
         """Declare a message as its schema says."""
@@ -114,6 +117,7 @@ class _Module:
             structs = self._new_structs(message["fields"], shared, within)
             self._add_message(message, [*structs, *struct_lines(header, message["fields"], within)])
             return
+        self._released = next(parse_range(ast.literal_eval(k.value)) for k in node.keywords if k.arg == "versions")
         if ast.dump(ast.parse(f"{header} pass").body[0], False) != ast.dump(_without_body(node), False):
             self.source.replace_lines(node.lineno, node.body[0].lineno - 1, [header])
         self._merge_struct(node, message["fields"], shared, within, node)
@@ -166,19 +170,18 @@ class _Module:
         old = {ast.unparse(line.target): line for line in node.body if isinstance(line, ast.AnnAssign)}
         indent = _INDENT * (node.col_offset // 4 + 1)
         written: list[str] = []
-        before: str | None = None
+        former_names = _former_names(old.values(), fields, within, meet(self._released, within))
         for field in fields:
             name, fresh = snake_case(field["name"]), field_line(field, within)
-            line = old.get(name)
+            line, formerly = old.get(name), former_names.get(name, {})
             if line is not None and (
                 versions_of(field, "versions", within) == EMPTY
-                or meaning(line, within) == meaning(parse_line(fresh), within)
+                or (meaning(line, within), field_of(line).formerly) == (meaning(parse_line(fresh), within), formerly)
             ):
                 written += self.source.lines(line.lineno, line.end_lineno or line.lineno)
             else:
-                by_hand = _by_hand(line) if line else _former_name(old, before, fields, fresh, within)
-                written.append(indent + field_line(field, within, **by_hand))
-            before = name
+                kept = {"encoded": line is not None and field_of(line).encoded, "formerly": formerly}
+                written.append(indent + field_line(field, within, **{key: kept[key] for key in kept if kept[key]}))
         if not old:
             if written:
                 self.source.insert((node.body[0].end_lineno or 0) + 1, ["", *written])
@@ -203,20 +206,32 @@ def _order(node: ast.ClassDef) -> tuple[int, str] | None:
     return (keys[0] if keys else -1), node.name
 
 
-def _by_hand(line: ast.AnnAssign) -> dict[str, Any]:
-    """The arguments of a declaration that no schema has."""
-    field = field_of(line)
-    found = {"encoded": field.encoded, "formerly": field.formerly}
-    return {name: value for name, value in found.items() if value}
+def _former_names(
+    lines: Iterable[ast.AnnAssign], fields: list[Schema], within: Range, released: Range
+) -> dict[str, dict[str, str]]:
+    """`formerly` for the fields that have or had another name in one of the `released` versions.
+
+    The bytes of a released version never change, so a field is known by its place in them, whatever its name.
+    """
+    old = [field_of(line) for line in lines]
+    new = [field_of(parse_line(field_line(field, within))) for field in fields]
+    versions: dict[tuple[str, str], list[int]] = {}
+    for version in range(released[0], released[1] + 1):
+        before, now = _places(old, version), _places(new, version)
+        if sum(place >= 0 for place in before) != sum(place >= 0 for place in now):
+            continue  # Kafka has not released this version as stable, and has changed it
+        for place in before.keys() & now.keys():
+            for name in (*before[place].former_names_in(version), before[place].name):
+                if name not in (field.name for field in now.values()):
+                    versions.setdefault((now[place].name, name), []).append(version)
+    names: dict[str, dict[str, str]] = {}
+    for (name, former), (first, *later) in versions.items():
+        names.setdefault(name, {})[former] = f"{first}-{later[-1]}" if later else str(first)
+    return names
 
 
-def _former_name(
-    old: Mapping[str, ast.AnnAssign], before: str | None, fields: list[Schema], fresh: str, within: Range
-) -> dict[str, Any]:
-    """`formerly`, if the schema has given another name to the field that was at this place."""
-    names = [None, *old]
-    at = names.index(before) + 1 if before in names else len(names)
-    name = names[at] if at < len(names) else None
-    if name is None or name in {snake_case(field["name"]) for field in fields}:
-        return {}
-    return {"formerly": name} if meaning(old[name], within) == meaning(parse_line(fresh), within) else {}
+def _places(fields: list[Field], version: int) -> dict[int, Field]:
+    """The fields of a version by their position; tagged ones by -1 - tag."""
+    present = [field for field in fields if field.exists_in(version)]
+    tagged = {-1 - field.tag: field for field in present if field.tagged_in(version)}
+    return dict(enumerate(field for field in present if not field.tagged_in(version))) | tagged

@@ -65,7 +65,7 @@ class FieldSpec(NamedTuple):
     ignorable: bool
     flexible: bool
     encoded: bool
-    formerly: str
+    formerly: dict[str, str] | None
 
 
 def v(
@@ -78,7 +78,7 @@ def v(
     ignorable: bool = False,
     flexible: bool = True,
     encoded: bool = False,
-    formerly: str = "",
+    formerly: dict[str, str] | None = None,
 ) -> Any:
     """Declare the properties of a field.
 
@@ -88,12 +88,13 @@ def v(
     `flexible=False`: never in the compact form (the client id of the request header).
     `encoded=True`: elements of this array of structs can also be bytes from `encode_struct` for the same version. This
     allows to cache what many responses share.
-    `formerly`: its name in earlier releases of Kafka, which can still be used.
+    `formerly`: its names in earlier releases of Kafka, which can still be used, each with the versions that had it.
     """
     return FieldSpec(versions, default, nullable, tag, tagged, ignorable, flexible, encoded, formerly)
 
 
-_PLAIN = FieldSpec("0+", MISSING, "", -1, "", False, True, False, "")
+_PLAIN = FieldSpec("0+", MISSING, "", -1, "", False, True, False, None)
+_NO_NAMES: dict[str, str] = {}
 
 
 def _no_struct(name: str) -> type[Struct]:
@@ -141,7 +142,7 @@ class Field:
         self.ignorable = spec.ignorable
         self.flexible = spec.flexible
         self.encoded = spec.encoded
-        self.formerly = spec.formerly
+        self.formerly = spec.formerly or _NO_NAMES
         self.default = spec.default if spec.default is not MISSING else self._implied_default()
 
     def _implied_default(self) -> Any:
@@ -179,6 +180,10 @@ class Field:
 
     def tagged_in(self, version: int) -> bool:
         return self.tagged[0] <= version <= self.tagged[1]
+
+    def former_names_in(self, version: int) -> list[str]:
+        ranges = ((name, parse_range(versions)) for name, versions in self.formerly.items())
+        return [name for name, (low, high) in ranges if low <= version <= high]
 
 
 class Schema:
@@ -232,8 +237,9 @@ class SchemaMeta(type):
             given = namespace.pop(field_name, _PLAIN)
             spec = given if type(given) is FieldSpec else _PLAIN._replace(default=given)
             fields.append(Field(field_name, annotation, spec, scope))
-            if spec.formerly:
-                namespace[spec.formerly] = _former_name(field_name)
+            for former in spec.formerly or ():
+                if former not in annotations:  # else another field has the name now
+                    namespace[former] = _former_name(field_name)
         if fields or bases != (_Base,):
             namespace["__slots__"] = (*(f.name for f in fields), "unknown_tagged_fields")
         cls = super().__new__(mcls, name, bases, namespace)
@@ -297,9 +303,10 @@ def _compile_init(cls: type[Struct]) -> Callable[..., None]:
             scope[f"D{i}"] = field.shared_default if field.default is MISSING else field.default
             parameters.append(f"{field.name}=D{i}")
             body.append(f"    self.{field.name} = {field.name}")
-        if field.formerly:
-            parameters.append(f"{field.formerly}=M")
-            body.append(f"    if {field.formerly} is not M: self.{field.name} = {field.formerly}")
+        for former in field.formerly:
+            if isinstance(getattr(cls, former), property):
+                parameters.append(f"{former}=M")
+                body.append(f"    if {former} is not M: self.{field.name} = {former}")
     star = ", *, " + ", ".join([*parameters, "unknown_tagged_fields=None"])
     exec(f"def __init__(self{star}):\n" + "\n".join(body), scope)
     return scope["__init__"]  # type: ignore[no-any-return]

@@ -25,8 +25,11 @@ def json_name(name: str) -> str:
     return first + "".join(word[:1].upper() + word[1:] for word in rest)
 
 
-def to_json(struct: Struct, version: int, flexible: bool) -> dict[str, Any]:
-    """The JSON form of a message or of a struct in it."""
+def to_json(struct: Struct, version: int, flexible: bool, former_keys: bool = False) -> dict[str, Any]:
+    """The JSON form of a message or of a struct in it.
+
+    `former_keys`: a field that Kafka has renamed also has its former keys, for programs that read klamm's output.
+    """
     out: dict[str, Any] = {}
     for field in struct.__schema__.fields:
         value = getattr(struct, field.name)
@@ -35,23 +38,25 @@ def to_json(struct: Struct, version: int, flexible: bool) -> dict[str, Any]:
             if not field.ignorable and value != field.new_default():
                 raise ProtocolError(f"{field.name} does not exist in version {version}: leave it at its default")
         elif not tagged or value != field.new_default():
-            out[json_name(field.name)] = _value_to_json(field, value, version, flexible)
+            form = out[json_name(field.name)] = _value_to_json(field, value, version, flexible, former_keys)
+            for former in field.former_names_in(version) if former_keys else ():
+                out[json_name(former)] = form
     return out
 
 
-def _value_to_json(field: Field, value: Any, version: int, flexible: bool) -> Any:
+def _value_to_json(field: Field, value: Any, version: int, flexible: bool, former_keys: bool) -> Any:
     if value is None:
         if not field.nullable_in(version):
             raise ProtocolError(f"{field.name} must not be null")
         return None
     if field.array:
-        return [_element_to_json(field, item, version, flexible) for item in value]
-    return _element_to_json(field, value, version, flexible)
+        return [_element_to_json(field, item, version, flexible, former_keys) for item in value]
+    return _element_to_json(field, value, version, flexible, former_keys)
 
 
-def _element_to_json(field: Field, value: Any, version: int, flexible: bool) -> Any:
+def _element_to_json(field: Field, value: Any, version: int, flexible: bool, former_keys: bool) -> Any:
     if field.struct is not None:
-        return to_json(value, version, flexible)
+        return to_json(value, version, flexible, former_keys)
     if field.type in ("bytes", "RecordBytes"):
         return base64.b64encode(value).decode()
     if field.type == "uuid":
@@ -65,15 +70,26 @@ def from_json(cls: type[Struct], form: Any, version: int, flexible: bool) -> Any
         raise ProtocolError(f"{cls.__name__} must be an object, not {form!r:.40}")
     values: dict[str, Any] = {}
     for field in cls.__schema__.fields:
-        name = json_name(field.name)
-        if name not in form and json_name(field.formerly) in form:
-            name = json_name(field.formerly)
+        name = _key_of(cls, field, form, version)
         tagged = flexible and field.tagged_in(version)
         if name in form and (tagged or field.exists_in(version)):
             values[field.name] = _value_from_json(field, form[name], version, flexible)
         elif field.exists_in(version) and not tagged:
             raise ProtocolError(f"{cls.__name__}: version {version} requires the field {name}")
     return cls(**values)
+
+
+def _key_of(cls: type[Struct], field: Field, form: dict[str, Any], version: int) -> str:
+    """The key under which `form` has a field: the present one or a former one. Raises ProtocolError if two differ."""
+    keys = [json_name(field.name)]
+    if field.formerly and field.exists_in(version):
+        taken = {other.name for other in cls.__schema__.fields if other.exists_in(version)}
+        keys += [json_name(name) for name in field.formerly if name not in taken]
+    key, *others = [key for key in keys if key in form] or keys[:1]
+    for other in others:
+        if form[other] != form[key]:
+            raise ProtocolError(f"{key} and {other} are the same field, but have different values: remove one of them")
+    return key
 
 
 def _value_from_json(field: Field, form: Any, version: int, flexible: bool) -> Any:
@@ -152,5 +168,8 @@ def add_unknown_tags(message: Message, tags: list[dict[str, Any]]) -> None:
 def _field_of(struct: Struct, name: str) -> str:
     for field in struct.__schema__.fields:
         if json_name(field.name) == name:
+            return field.name
+    for field in struct.__schema__.fields:
+        if name in map(json_name, field.formerly):
             return field.name
     raise ProtocolError(f"{type(struct).__name__} has no field {name}")

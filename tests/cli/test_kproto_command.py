@@ -33,6 +33,11 @@ def sample() -> list[dict[str, Any]]:
 
 
 SAMPLE = sample()
+RENAMED = {
+    **{("TxnOffsetCommitRequest", version): ("generationId", "generationIdOrMemberEpoch") for version in (3, 4, 5)},
+    ("StreamsGroupHeartbeatResponse", 0): ("acceptableRecoveryLag", "acceptableRecoveryLagLegacy"),
+}
+"""The former and the present key."""
 
 
 def test_decode() -> None:
@@ -42,7 +47,31 @@ def test_decode() -> None:
         expected = {"name": line["name"], "version": line["version"], "json": line["json"], "reencoded_equal": True}
         if "unknown_tags" in line:
             expected["unknown_tags"] = line["unknown_tags"]
+        if (line["name"], line["version"]) in RENAMED:
+            del answer["json"][RENAMED[line["name"], line["version"]][0]]
         assert answer == expected
+
+
+@pytest.mark.parametrize("name", ["TxnOffsetCommitRequest", "StreamsGroupHeartbeatResponse"])
+def test_renamed_fields_keep_their_former_keys(name: str) -> None:
+    lines = [
+        json.loads(line) for line in gzip.decompress((DATA / f"vectors/{name}.jsonl.gz").read_bytes()).splitlines()
+    ]
+    forms, bodies = [], []
+    for line, decoded in zip(lines, kproto("decode", lines), strict=True):
+        form = line["json"]
+        if (name, line["version"]) not in RENAMED:
+            assert decoded["json"] == form
+            continue
+        former, present = RENAMED[name, line["version"]]
+        assert decoded["json"] == {**form, former: form[present]}
+        old = {former if key == present else key: value for key, value in form.items()}
+        forms += [{**line, "json": each} for each in (form, old, decoded["json"])]
+        bodies += [line["hex"]] * 3
+    assert bodies
+    assert [encoded["hex"] for encoded in kproto("encode", forms)] == bodies
+    (refused,) = kproto("encode", [{**forms[-1], "json": {**forms[-1]["json"], former: 1, present: 2}}])
+    assert f"{present} and {former} are the same field" in refused["error"]
 
 
 def test_encode() -> None:

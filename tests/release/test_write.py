@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -87,14 +88,38 @@ def test_changed_fields_keep_what_was_written_by_hand(written: Any) -> None:
     assert left == []
     for line in (
         'class TxnOffsetCommitRequest(Message, key=28, versions="0-7", flexible="3+"):',
-        '    generation_id_or_member_epoch: int32 = v("3+", default=-1, ignorable=True, formerly="generation_id")',
-        '    member_name: string = v("3+", default="", formerly="member_id")',
+        '_member_epoch: int32 = v("3+", default=-1, ignorable=True, formerly={"generation_id": "3-5"})',
+        '    member_name: string = v("3+", default="", formerly={"member_id": "3-6"})',
         '        reason: string | None = v("7+", default="")',
         '    """Offsets that are valid after the transaction commits. Sent to the group\'s coordinator.',
         'class TxnOffsetCommitResponse(Message, key=28, versions="0-6", flexible="3+"):',
     ):
         assert f"{line}\n" in text
     assert text.index("        name: string") < text.index("        reason: string") < text.index("        topic_id")
+
+
+def test_renamed_fields_keep_all_their_former_names(written: Any) -> None:
+    def change(content: dict[str, Any]) -> None:
+        messages = content["schemas.json.gz"]["messages"]
+        row(row(messages, "TxnOffsetCommitRequest")["fields"], "GenerationIdOrMemberEpoch")["name"] = "Epoch"
+        message = row(messages, "FetchRequest")
+        message["validVersions"] = "4-19"
+        row(message["fields"], "ClusterId")["name"] = "Cluster"
+        row(row(message["fields"], "Topics")["fields"], "Topic")["name"] = "TopicName"
+        narrow = row(message["fields"], "MaxBytes")
+        message["fields"].insert(1, {**narrow, "type": "int64", "versions": "19+"})
+        narrow |= {"name": "MaxBytesLegacy", "versions": "3-18"}
+
+    _, read = written(change)
+    assert 'formerly={"generation_id": "3-5", "generation_id_or_member_epoch": "3-6"}' in read(
+        "kproto/messages/txn_offset_commit.py"
+    )
+    names = re.findall(r"(\w+): [^:]*formerly=(\{.*\})", read("kproto/messages/fetch.py"))
+    assert names == [
+        ("cluster", '{"cluster_id": "12-18"}'),
+        ("max_bytes_legacy", '{"max_bytes": "4-18"}'),
+        ("topic_name", '{"topic": "4-12"}'),
+    ]
 
 
 def test_shared_structs_are_declared_before_their_use(written: Any, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -101,7 +101,7 @@ class StreamsGroupHeartbeatResponse(Message, key=88, versions="0-1", flexible="0
     member_id: string
     member_epoch: int32
     heartbeat_interval_ms: int32
-    acceptable_recovery_lag_legacy: int32 = v("0", default=0)
+    acceptable_recovery_lag_legacy: int32 = v("0", default=0, formerly={"acceptable_recovery_lag": "0"})
     task_offset_interval_ms: int32
     acceptable_recovery_lag: int64 = v("1+", default=-1, ignorable=True)
     status: list[Status] | None

@@ -16,7 +16,7 @@ class TxnOffsetCommitRequest(Message, key=28, versions="0-6", flexible="3+"):
     group_id: string
     producer_id: int64
     producer_epoch: int16
-    generation_id_or_member_epoch: int32 = v("3+", default=-1, formerly="generation_id")
+    generation_id_or_member_epoch: int32 = v("3+", default=-1, formerly={"generation_id": "3-5"})
     member_id: string = v("3+", default="")
     group_instance_id: string | None = v("3+", default=None)
     topics: list[TxnOffsetCommitRequestTopic]
