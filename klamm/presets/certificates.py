@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import datetime
 import ipaddress
-import os
 import socket
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from klamm.presets.secure_folder import refuse_foreign, write_private
+
 STORE_PASSWORD: Final = "changeit"
 _DAYS: Final = 365
+_AUTHORITY: Final = "klamm test CA"
 _HOSTS: Final = ("localhost", "127.0.0.1", "::1", "klamm", "kafka", "broker", "host.docker.internal")
 """Names of every broker's certificate: those of this machine, and usual ones in networks of containers."""
 
@@ -25,20 +27,57 @@ class Files(NamedTuple):
     trust_store: Path
     client_store: Path
 
+    @classmethod
+    def of(cls, folder: Path) -> Files:
+        names = "ca.pem", "server.pem", "client.pem", "client.key", "truststore.p12", "client.p12"
+        return cls(*(folder / name for name in names))
+
 
 def certificates(folder: Path, host: str, user: str) -> Files:
     """Those of the folder. They are created if they are missing, expired or not for `host`.
 
-    `user`: the name in the client's certificate.
+    `user`: the name in the client's certificate. Raises ConfigError if that would replace files of the user.
     """
     hosts = {name for name in (*_HOSTS, host, socket.gethostname()) if name.isascii()}
-    files = Files(*(folder / name for name in (
-        "ca.pem", "server.pem", "client.pem", "client.key", "truststore.p12", "client.p12",
-    )))  # fmt: skip
+    files = Files.of(folder)
     if not all(path.exists() for path in files) or not _is_valid(files.server, hosts):
-        folder.mkdir(parents=True, exist_ok=True)
+        refuse_foreign(path for path in files if path.exists() and not _is_klamms(path, files))
         _create(files, sorted(hosts), user)
     return files
+
+
+def _is_klamms(path: Path, files: Files) -> bool:
+    """Whether a file is empty, has only certificates of klamm's authority, or has the key of one."""
+    from cryptography.exceptions import UnsupportedAlgorithm
+    from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
+    if not path.stat().st_size:
+        return True
+    if path != files.client_key:
+        return bool(_issued_by_klamm(path))
+    try:
+        key = load_pem_private_key(path.read_bytes(), None).public_key()
+    except (ValueError, TypeError, UnsupportedAlgorithm):
+        return False
+    return any(
+        key == each.public_key() for other in (files.client, files.client_store) for each in _issued_by_klamm(other)
+    )
+
+
+def _issued_by_klamm(path: Path) -> list[Any]:
+    """The certificates of a file; none if it is missing or has one of another authority."""
+    from cryptography import x509
+    from cryptography.hazmat.primitives.serialization import pkcs12
+
+    try:
+        if path.suffix == ".p12":
+            store = pkcs12.load_pkcs12(path.read_bytes(), STORE_PASSWORD.encode())
+            issued = [entry.certificate for entry in (store.cert, *store.additional_certs) if entry is not None]
+        else:
+            issued = x509.load_pem_x509_certificates(path.read_bytes())
+    except (ValueError, FileNotFoundError):
+        return []
+    return issued if all(each.issuer.rfc4514_string() == f"CN={_AUTHORITY}" for each in issued) else []
 
 
 def _is_valid(path: Path, hosts: set[str]) -> bool:
@@ -57,7 +96,7 @@ def _is_valid(path: Path, hosts: set[str]) -> bool:
 def _create(files: Files, hosts: list[str], user: str) -> None:
     from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, pkcs12
 
-    authority_key, authority = _certificate("klamm test CA", None, [])
+    authority_key, authority = _certificate(_AUTHORITY, None, [])
     server_key, server = _certificate("localhost", (authority_key, authority), hosts)
     client_key, client = _certificate(user, (authority_key, authority), [])
     encryption = BestAvailableEncryption(STORE_PASSWORD.encode())
@@ -72,9 +111,7 @@ def _create(files: Files, hosts: list[str], user: str) -> None:
         files.client_store: client_store,
     }
     for path, content in contents.items():
-        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(content)
+        write_private(path, content)
 
 
 def _certificate(name: str, issuer: tuple[Any, Any] | None, hosts: list[str]) -> tuple[Any, Any]:

@@ -22,10 +22,10 @@ _VALIDATOR: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearerVal
 _OPEN: Final = "PLAINTEXT"
 _SUPER_USERS: Final = "super.users"
 _MECHANISMS: Final = {PLAIN: "PLAIN", SCRAM: "SCRAM-SHA-512", OAUTH: "OAUTHBEARER"}
-_MODULES: Final = {
-    PLAIN: "org.apache.kafka.common.security.plain.PlainLoginModule",
-    SCRAM: "org.apache.kafka.common.security.scram.ScramLoginModule",
-    OAUTH: "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
+LOGIN_MODULES: Final = {
+    "PLAIN": "org.apache.kafka.common.security.plain.PlainLoginModule",
+    "SCRAM-SHA-512": "org.apache.kafka.common.security.scram.ScramLoginModule",
+    "OAUTHBEARER": "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
 }
 
 
@@ -90,7 +90,7 @@ def preset(kinds: Collection[str], folder: Path, host: str, port: int) -> Preset
             options += "".join(f' user_{name}="{password}"' for name, password in USERS.items())
         settings["sasl.enabled.mechanisms"] = mechanism
         settings[f"listener.name.{protocol.lower()}.{mechanism.lower()}.sasl.jaas.config"] = (
-            f"{_MODULES[login]} required{options};"
+            f"{LOGIN_MODULES[mechanism]} required{options};"
         )
     if login == OAUTH:
         from klamm.presets.token_issuer import AUDIENCE, ISSUER, key_set
@@ -108,7 +108,7 @@ def preset(kinds: Collection[str], folder: Path, host: str, port: int) -> Preset
     return Preset(
         protocol,
         _MECHANISMS.get(login or "", ""),
-        _MODULES.get(login or "", ""),
+        LOGIN_MODULES[_MECHANISMS[login]] if login else "",
         settings,
         files,
         CLIENT_TLS in kinds,

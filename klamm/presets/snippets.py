@@ -3,20 +3,46 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
-from klamm.presets.certificates import STORE_PASSWORD
-from klamm.presets.preset import USER, USERS
-
-if TYPE_CHECKING:
-    from klamm.presets.preset import Preset
-
+from klamm.presets.certificates import STORE_PASSWORD, Files
+from klamm.presets.preset import LOGIN_MODULES, USER, USERS, Preset
+from klamm.server.config.profiles import DEFAULT_HOST
+from klamm.server.config.properties import escape_for_java
 
 _TOKENS: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler"
 
 
 def properties(preset: Preset, bootstrap: str) -> str:
     """For Java clients and Kafka's tools (`--command-config`)."""
+    return "".join(f"{name}={escape_for_java(value)}\n" for name, value in _java_settings(preset, bootstrap).items())
+
+
+def is_klamms(text: str, host: str) -> bool:
+    """Whether `properties` has returned this text, for any kinds of `--secure` and any folder.
+
+    Without TLS and SASL, only the address shows it: it has klamm's default host, or `host`.
+    """
+    given = {name: value for name, _, value in (line.partition("=") for line in text.splitlines())}
+    bootstrap, protocol = given.get("bootstrap.servers", ""), given.get("security.protocol", "")
+    mechanism = given.get("sasl.mechanism", "") if "SASL" in protocol else ""
+    if (
+        not mechanism
+        and protocol != "SSL"
+        and (protocol != "PLAINTEXT" or not bootstrap.startswith((DEFAULT_HOST, host)))
+    ):
+        return False
+    files = Files.of(Path()) if "SSL" in protocol else None
+    token_url = given.get("sasl.oauthbearer.token.endpoint.url", "")
+    preset = Preset(
+        protocol, mechanism, LOGIN_MODULES.get(mechanism, ""), {}, files, "ssl.keystore.type" in given, {}, token_url
+    )
+    expected = _java_settings(preset, bootstrap)
+    return list(given) == list(expected) and all(given[name].endswith(value) for name, value in expected.items())
+
+
+def _java_settings(preset: Preset, bootstrap: str) -> dict[str, str]:
     lines = {"bootstrap.servers": bootstrap, "security.protocol": preset.protocol}
     if preset.files is not None:
         lines |= {
@@ -42,7 +68,7 @@ def properties(preset: Preset, bootstrap: str) -> str:
             "sasl.mechanism": preset.mechanism,
             "sasl.jaas.config": f'{preset.login_module} required username="{USER}" password="{USERS[USER]}";',
         }
-    return "".join(f"{name}={value}\n" for name, value in lines.items())
+    return lines
 
 
 def librdkafka(preset: Preset, bootstrap: str) -> dict[str, str]:

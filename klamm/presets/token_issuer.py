@@ -5,7 +5,6 @@ from __future__ import annotations
 import binascii
 import hmac
 import json
-import os
 from base64 import b64decode
 from collections.abc import Mapping
 from pathlib import Path
@@ -14,6 +13,7 @@ from urllib.parse import parse_qsl, unquote
 
 from klamm.http.message import Response
 from klamm.http.server import HttpServer
+from klamm.presets.secure_folder import refuse_foreign, write_private
 from klamm.request import LOOPBACK
 from klamm.server.config.addresses import address_text
 from klamm.server.config.client_listener import advertised_host
@@ -32,20 +32,24 @@ _KEY_ID: Final = "klamm-test"
 
 
 def key_set(folder: Path) -> Path:
-    """The file with the public key of the issuer, created with its private key if it is missing."""
+    """The file with the public key of the issuer, created with its private key if it is missing.
+
+    Raises ConfigError if that would replace a file of the user.
+    """
     import jwt
     from cryptography.hazmat.primitives.asymmetric import ec
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
     public, private = folder / "issuer.json", folder / "issuer.key"
     if not (public.exists() and private.exists()):
-        folder.mkdir(parents=True, exist_ok=True)
+        # Nothing shows who has made a private key alone.
+        refuse_foreign([private] if private.exists() else [])
+        refuse_foreign([public] if public.exists() and f'"{_KEY_ID}"'.encode() not in public.read_bytes() else [])
         key = ec.generate_private_key(ec.SECP256R1())
-        descriptor = os.open(private, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
         row = json.loads(jwt.algorithms.ECAlgorithm.to_jwk(key.public_key()))
+        public.parent.mkdir(parents=True, exist_ok=True)
         public.write_text(json.dumps({"keys": [{**row, "kid": _KEY_ID, "alg": "ES256", "use": "sig"}]}))
+        write_private(private, key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
     return public
 
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import logging
+from collections.abc import Collection
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -15,6 +17,9 @@ from klamm.server.config.profiles import DEFAULT_HOST
 if TYPE_CHECKING:
     from klamm.presets.token_issuer import TokenIssuer
     from klamm.seams import Entropy
+    from klamm.server.broker import Broker
+
+log = logging.getLogger(__name__)
 
 
 async def start_issuer(folder: Path, host: str = DEFAULT_HOST) -> TokenIssuer:
@@ -26,12 +31,25 @@ async def start_issuer(folder: Path, host: str = DEFAULT_HOST) -> TokenIssuer:
     return issuer
 
 
-def scram_credentials(entropy: Entropy, chosen: Preset) -> AlterUserScramCredentialsRequest:
-    """The request that creates the users."""
+async def create_users(broker: Broker, chosen: Preset) -> None:
+    """Create the SCRAM users that the cluster does not have. Raises KafkaError."""
+    if chosen.scram_users:
+        existing = {name for _, name in broker.metadata.image.scram_credentials}
+        await broker.controller.send(scram_credentials(broker.entropy, chosen, existing)).future()
+
+
+def scram_credentials(entropy: Entropy, chosen: Preset, existing: Collection[str]) -> AlterUserScramCredentialsRequest:
+    """The request that creates the users, except `existing` ones.
+
+    These keep their passwords, and get no published one for another mechanism.
+    """
     mechanism = MECHANISMS[chosen.mechanism]
     row = AlterUserScramCredentialsRequest.ScramCredentialUpsertion
     rows = []
     for name, password in chosen.scram_users.items():
+        if name in existing:
+            log.info("user %s exists already, and keeps the stored password", name)
+            continue
         salt = entropy.uuid()
         salted = salted_password(mechanism, password, salt, ITERATIONS_MIN)
         rows.append(row(name=name, mechanism=mechanism, iterations=ITERATIONS_MIN, salt=salt, salted_password=salted))

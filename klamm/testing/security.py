@@ -41,13 +41,12 @@ class Security:
 
     async def start(self, node: Node) -> None:
         """Create the users on a node that runs. Raises KafkaError."""
-        from klamm.presets.users import scram_credentials, start_issuer
+        from klamm.presets.users import create_users, start_issuer
 
         if self.preset.mechanism == "OAUTHBEARER":
             self._issuer = await start_issuer(self._folder)
             self.preset = self.preset._replace(token_url=self._issuer.url)
-        if self.preset.scram_users:
-            await node.broker.controller.send(scram_credentials(node.broker.entropy, self.preset)).future()
+        await create_users(node.broker, self.preset)
 
     async def stop(self) -> None:
         """The nodes have stopped."""

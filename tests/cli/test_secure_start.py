@@ -2,17 +2,27 @@
 
 from __future__ import annotations
 
+import argparse
+import re
 import ssl
 import urllib.request
 from pathlib import Path
 
+import javaproperties
 import pytest
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from klamm.presets.certificates import certificates
+from klamm.cli.secure.start import describe
+from klamm.kproto.messages.alter_user_scram_credentials import (
+    AlterUserScramCredentialsRequest,
+    AlterUserScramCredentialsResponse,
+)
+from klamm.presets.certificates import Files, certificates
 from klamm.presets.preset import preset
 from klamm.presets.snippets import snippets
+from klamm.server.config.values import ConfigError
+from klamm.wire_client import WireClient
 from tests.cli.test_start_command import run, started
 
 
@@ -71,7 +81,79 @@ def test_certificates_are_renewed_only_if_they_do_not_fit(tmp_path: Path) -> Non
     assert certificates(tmp_path, "127.0.0.1", "admin").server.read_bytes() == before
     certificates(tmp_path, "broker.example", "admin")
     assert files.server.read_bytes() != before, "the certificate is not for that host"
-    after = files.server.read_bytes()
-    files.server.write_bytes(b"not a certificate")
-    certificates(tmp_path, "broker.example", "admin")
-    assert files.server.read_bytes() not in (after, b"not a certificate")
+    for path in files:
+        after = files.authority.read_bytes()
+        path.unlink()
+        certificates(tmp_path, "broker.example", "admin")
+        assert files.authority.read_bytes() != after, f"{path.name} was missing"
+
+
+def contents(folder: Path) -> dict[str, bytes]:
+    return {path.name: path.read_bytes() for path in folder.iterdir()}
+
+
+@pytest.mark.parametrize("name", [*(path.name for path in Files.of(Path())), "issuer.key", "issuer.json"])
+@pytest.mark.parametrize("is_beside_klamms", [False, True])
+def test_keys_of_the_user_are_not_replaced(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, is_beside_klamms: bool
+) -> None:
+    with monkeypatch.context() as patched:
+        patched.setattr("klamm.presets.certificates._AUTHORITY", "Example Inc")
+        patched.setattr("klamm.presets.token_issuer._KEY_ID", "example")
+        preset(["tls", "oauth"], tmp_path / "own", "127.0.0.1", 0)
+    folder = tmp_path / "secure"
+    folder.mkdir()
+    if is_beside_klamms:
+        certificates(folder, "127.0.0.1", "admin")
+    (tmp_path / "own" / name).replace(folder / name)
+    before = contents(folder)
+    with pytest.raises(ConfigError, match=f"--secure-dir.*without {name}: klamm replaces only"):
+        preset(["oauth" if name.startswith("issuer") else "tls"], folder, "another.example", 0)
+    assert contents(folder) == before
+
+
+@pytest.mark.parametrize("kinds", ["acl", "tls", "mtls", "plain", "tls,scram", "mtls,oauth"])
+def test_client_properties_are_replaced_unless_they_are_the_users(tmp_path: Path, kinds: str) -> None:
+    args = argparse.Namespace(secure_dir=str(tmp_path), host=None)
+    chosen = preset(kinds.split(","), tmp_path, "127.0.0.1", 0)._replace(token_url="http://a" * ("oauth" in kinds))
+    file = tmp_path / "client.properties"
+    for port in (1, 2):
+        describe(chosen, f"127.0.0.1:{port}", args)
+        assert properties(file)["bootstrap.servers"] == f"127.0.0.1:{port}"
+    written = file.read_text()
+    own = [
+        f"bootstrap.servers=example.org:9092\nsecurity.protocol={name}\n" for name in ("PLAINTEXT", "SSL", "SASL_SSL")
+    ]
+    edited = {f"{written}client.id=mine\n", f"# mine\n{written}", re.sub("admin-secret|changeit", "mine", written)}
+    for text in (*own, *edited - {written}):
+        file.write_text(text)
+        assert "also in" not in describe(chosen, "127.0.0.1:3", args)
+        assert file.read_text() == text
+
+
+def test_java_finds_the_stores_in_any_folder(tmp_path: Path) -> None:
+    folder = tmp_path / "Bücher \\ 𝄞"
+    describe(preset(["tls"], folder, "127.0.0.1", 0), "a:1", argparse.Namespace(secure_dir=str(folder), host=None))
+    with open(folder / "client.properties", "rb") as file:
+        assert javaproperties.load(file)["ssl.truststore.location"] == str(folder / "truststore.p12")
+
+
+@pytest.mark.parametrize("brokers", [[], ["--brokers", "1"]])
+def test_users_keep_their_passwords(tmp_path: Path, brokers: list[str]) -> None:
+    row = AlterUserScramCredentialsRequest.ScramCredentialUpsertion
+    own = [
+        row(name=name, mechanism=mechanism, iterations=5000, salt=b"salt", salted_password=b"own")
+        for name, mechanism in (("alice", 2), ("bob", 1))
+    ]
+    with started(tmp_path, *brokers) as (process, ready), WireClient(ready["bootstrap_servers"]) as client:
+        client.ask(AlterUserScramCredentialsRequest(upsertions=own), 0, AlterUserScramCredentialsResponse)
+        process.terminate()
+        process.wait()
+    with started(tmp_path, "--secure", "scram", *brokers) as (_, ready):
+        login = {"sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "admin", "sasl.password": "admin-secret"}
+        admin = AdminClient(
+            {"bootstrap.servers": ready["bootstrap_servers"], "security.protocol": "SASL_PLAINTEXT", **login}
+        )
+        users = admin.describe_user_scram_credentials().result(20)
+    iterations = {name: [info.iterations for info in user.scram_credential_infos] for name, user in users.items()}
+    assert iterations == {"admin": [4096], "alice": [5000], "bob": [5000]}

@@ -72,11 +72,18 @@ class SecureCluster:
         self._is_introduced = True
         if self._preset.scram_users:
             from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsResponse
+            from klamm.kproto.messages.describe_user_scram_credentials import (
+                DescribeUserScramCredentialsRequest,
+                DescribeUserScramCredentialsResponse,
+            )
             from klamm.wire_client import WireClient
 
             broker = next(node for node in nodes if node.port)
             with WireClient(f"{DEFAULT_HOST}:{broker.port}") as client:
-                request = scram_credentials(SystemEntropy(), self._preset)
+                users = client.ask(
+                    DescribeUserScramCredentialsRequest(users=None), 0, DescribeUserScramCredentialsResponse
+                )
+                request = scram_credentials(SystemEntropy(), self._preset, {row.user for row in users.results})
                 client.ask(request, 0, AlterUserScramCredentialsResponse)
         text = describe(self._preset, bootstrap, self._args)
         print(text, file=sys.stderr if self._args.ready_file == "-" else sys.stdout, flush=True)

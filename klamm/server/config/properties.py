@@ -68,6 +68,12 @@ def escape_value(value: str) -> str:
     return f"\\{escaped}" if escaped.startswith((" ", "\f")) else escaped
 
 
+def escape_for_java(value: str) -> str:
+    """The same in ASCII, as Java reads the file as Latin-1."""
+    units = escape_value(value).encode("utf-16-be", "surrogatepass").hex(" ", 2).split()
+    return "".join(chr(int(unit, 16)) if unit < "0080" else f"\\u{unit}" for unit in units)
+
+
 def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
     """(line number, text) with continuation lines joined, without blank lines and comments."""
     logical = ""
