@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import argparse
+import codecs
 import importlib
+import io
 import sys
 from collections.abc import Sequence
 from typing import Final
@@ -24,6 +26,7 @@ COMMANDS: Final = {
     "version": ("version", "show the versions of klamm and of its Kafka protocol"),
 }
 """Command -> (module of `klamm.cli`, its help text). Each module has `add_arguments(parser)` and `run(args)`."""
+_ESCAPE: Final = "klamm-escape"
 
 
 def parser(only: str | None = None) -> argparse.ArgumentParser:
@@ -44,11 +47,22 @@ def parser(only: str | None = None) -> argparse.ArgumentParser:
     return top
 
 
+def _escape(error: UnicodeError) -> tuple[str, int]:
+    """Letters of records and paths that the output's encoding lacks become escapes, which are also valid in JSON."""
+    import json
+
+    assert isinstance(error, UnicodeEncodeError)
+    return json.dumps(error.object[error.start : error.end])[1:-1], error.end
+
+
 def main(argv: Sequence[str] | None = None) -> int:
     """Run a command. Returns its exit status: 0 success, 1 failure, 2 invalid arguments.
 
     A link to this command with the name of one of Kafka's tools runs that tool.
     """
+    if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.errors == "strict":
+        codecs.register_error(_ESCAPE, _escape)
+        sys.stdout.reconfigure(errors=_ESCAPE)
     if argv is None and (tool := tool_name(sys.argv[0])) is not None:
         return run_tool(tool, sys.argv[1:])
     arguments = list(sys.argv[1:] if argv is None else argv)

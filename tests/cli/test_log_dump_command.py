@@ -245,3 +245,10 @@ def test_a_broker_does_not_import_the_tools() -> None:
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     tools = ("klamm.log.dump", "klamm.log.verify", "klamm.log.repair", "klamm.cli.log", "klamm.kproto.record_decoders")
     assert [n for n in json.loads(done.stdout) if n.startswith(tools) and n != "klamm.cli.logs"] == []
+
+
+def test_letters_that_the_output_cannot_encode(tmp_path: Path) -> None:
+    path = segment(tmp_path / "t-0", records.build_batch([Record(0, TIME, None, "日本 𝄞 ł".encode())]))
+    command = [sys.executable, "-m", "klamm", "log", "dump", "--print-data-log", str(path)]
+    printed = subprocess.run(command, env={"PYTHONIOENCODING": "cp1252"}, capture_output=True, check=True).stdout
+    assert json.dumps("日本 𝄞 ł")[1:-1].encode() in printed
