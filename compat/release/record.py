@@ -40,6 +40,10 @@ def corpus_of(version: str) -> Path:
 
 def run(version: str, out: Path | None = None) -> Path:
     """Record the corpus of a release, after that of the present one. Raises ReleaseError."""
+    if out is not None and out.exists():
+        held = {path.relative_to(out).as_posix() for path in out.rglob("*") if not path.is_dir()}
+        if others := sorted(held - corpus.names(out)) if out.is_dir() else [out.name]:
+            raise ReleaseError(f"--out {out} would be replaced, but has more than a corpus: {_some(others)}")
     _make_pom(version)
     present = _record(KAFKA_VERSION, recorded(KAFKA_VERSION))
     if changed := corpus.differing(present, TESTS_DATA):

@@ -10,12 +10,15 @@ from __future__ import annotations
 
 import logging
 import os
+import re
 import socket
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Final, NamedTuple
 
 from klamm.cli.kept_port import is_free
+from klamm.cli.node_process import READY_FILE
+from klamm.cli.own_files import has_other_data, is_ready_file
 from klamm.cli.settings_sources import read_properties
 from klamm.kproto.uuids import uuid_text
 from klamm.log.disk import LockedError, ReadOnlyDisk, RealDisk
@@ -41,13 +44,15 @@ STATE_FILE: Final = "cluster.json"
 """The state of the running cluster, written by the process with the lock."""
 _PREFIX: Final = "node-"
 _FORMATTING_FILE: Final = "formatting"
+_HEADER: Final = "# Written by `klamm start --brokers`"
 
 
 class ClusterOptions(NamedTuple):
     """The options of the command line. `port` is the first broker's; 0 means free ports.
 
     `settings` are written to the files of all nodes. `environ` and `overrides` are passed to the nodes later, and only
-    checked here.
+    checked here. `references`: settings as the user has written them, with the variables of config providers. The files
+    get these, and so no secrets.
     """
 
     directory: str
@@ -60,6 +65,7 @@ class ClusterOptions(NamedTuple):
     environ: Mapping[str, str] = {}
     overrides: Mapping[str, str] = {}
     in_memory: bool = False
+    references: Mapping[str, str] = {}
 
 
 class ClusterNode(NamedTuple):
@@ -136,12 +142,16 @@ def plan_nodes(options: ClusterOptions, nodes: Sequence[LocalNode] | None = None
         # Report an invalid setting once, before any node starts.
         BrokerConfig.load(
             profile=options.profile,
-            properties=[Property(name, value, 0) for name, value in settings.items()],
+            properties=_properties(settings),
             environ=options.environ,
             overrides={**options.overrides, **one.node.overrides},
         )
         found.append((one, settings))
     return found
+
+
+def _properties(settings: Mapping[str, str]) -> list[Property]:
+    return [Property(name, value, 0) for name, value in settings.items()]
 
 
 def create_nodes(options: ClusterOptions, nodes: PlannedNodes, cluster_id: str | None = None) -> list[ClusterNode]:
@@ -155,15 +165,18 @@ def create_nodes(options: ClusterOptions, nodes: PlannedNodes, cluster_id: str |
         if former and not options.port and former != one.node.port:
             message = "node %d listens on port %d: port %d of the last start is in use"
             log.info(message, one.node.node_id, one.node.port, former)
-        _write_settings(one.settings_file, settings)
-    made = [one for one, _ in nodes]
+        given = {name: text for name, text in options.references.items() if settings[name] == options.settings[name]}
+        _write_settings(one.settings_file, {**settings, **given})
     if not options.in_memory:
-        _format(options, made, cluster_id)
-    return made
+        _format(options, nodes, cluster_id)
+    return [one for one, _ in nodes]
 
 
 def _check_directory(options: ClusterOptions, ids: list[int]) -> None:
-    """Check that the directory does not have another cluster or a single node. Raises StorageError."""
+    """Check that the directory has no other cluster, no single node, and no user's file that a start would replace.
+
+    Raises StorageError.
+    """
     if not os.path.isdir(options.directory):
         return
     if os.path.exists(os.path.join(options.directory, META_PROPERTIES)):
@@ -175,6 +188,21 @@ def _check_directory(options: ClusterOptions, ids: list[int]) -> None:
         raise StorageError(
             f"{options.directory} has a cluster that includes node {listed}: use its --brokers and --controllers"
         )
+    written = {STATE_FILE: is_ready_file, _FORMATTING_FILE: _is_formatting}
+    for node_id in ids:
+        written[os.path.join(f"{_PREFIX}{node_id}", SETTINGS_FILE)] = _is_settings_file
+        written[os.path.join(f"{_PREFIX}{node_id}", READY_FILE)] = is_ready_file
+    for name, is_klamms in written.items():
+        if has_other_data(path := os.path.join(options.directory, name), is_klamms):
+            raise StorageError(f"klamm has not written {path}, and would replace it: choose another --data-dir")
+
+
+def _is_settings_file(data: bytes) -> bool:
+    return _HEADER.encode() in data
+
+
+def _is_formatting(data: bytes) -> bool:
+    return re.fullmatch(rb"[^\n]+\n\d+@\S+", data) is not None
 
 
 def _with_ports(options: ClusterOptions, ids: list[tuple[int, bool, bool]]) -> list[LocalNode]:
@@ -247,9 +275,9 @@ def _known_port(settings_file: str, listener: str) -> int | None:
 
 
 def _write_settings(path: str, settings: Mapping[str, str]) -> None:
-    lines = ["# Written by `klamm start --brokers`. Changes are lost at the next start.\n"]
+    lines = [f"{_HEADER}. Changes are lost at the next start.\n"]
     lines += [f"{name}={escape_value(value)}\n" for name, value in settings.items()]
-    with open(f"{path}.tmp", "w", encoding="utf-8") as file:
+    with open(f"{path}.tmp", "w", encoding="utf-8", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
         file.writelines(lines)
     os.replace(f"{path}.tmp", path)
 
@@ -267,8 +295,9 @@ class _Formatting(NamedTuple):
     voters: str
 
 
-def _format(options: ClusterOptions, nodes: list[ClusterNode], cluster_id: str | None) -> None:
+def _format(options: ClusterOptions, planned: PlannedNodes, cluster_id: str | None) -> None:
     """Format new nodes. In a new cluster, the controllers are the initial voters."""
+    nodes = [one for one, _ in planned]
     disk = RealDisk()
     found = [read_meta_properties(disk, os.path.join(one.log_directory, META_PROPERTIES)) for one in nodes]
     known = next((one.cluster_id for one in found if one is not None), None)
@@ -283,9 +312,9 @@ def _format(options: ClusterOptions, nodes: list[ClusterNode], cluster_id: str |
         disk.write_atomic(path, "\n".join(formatting).encode())
     voters = None if formatting is None else parse_initial_controllers(formatting.voters)
     chosen = known or (formatting.cluster_id if formatting is not None else cluster_id)
-    for one, properties in zip(nodes, found, strict=True):
+    for (_, settings), properties in zip(planned, found, strict=True):
         if properties is None:
-            config = BrokerConfig.load(profile=options.profile, properties=read_properties(one.settings_file))
+            config = BrokerConfig.load(profile=options.profile, properties=_properties(settings))
             format_directories(config, disk, cluster_id=chosen, is_standalone=False, initial_voters=voters)
     if formatting is not None:
         os.remove(path)

@@ -12,6 +12,7 @@ import sys
 from collections.abc import Callable
 from typing import IO, TYPE_CHECKING
 
+from klamm.cli.own_files import has_other_data, is_trace
 from klamm.cli.ready_file import prepare_ready_file, write_ready
 
 if TYPE_CHECKING:
@@ -88,6 +89,8 @@ def run(args: argparse.Namespace) -> int:
             return run_trace(args, parse_address(args.to) if args.to else None)
         if args.listen is None or args.to is None:
             raise RuleError("--listen and --to are required")
+        if args.record and has_other_data(args.record, is_trace):
+            raise ConfigError("--record", args.record, "a new file, or an earlier trace; this file has other data")
         prepare_ready_file(args.ready_file)
         listen, to = parse_address(args.listen), parse_address(args.to)
         return _serve(args, listen, to, _rules(args))

@@ -14,12 +14,12 @@ import sys
 from collections.abc import Mapping
 from typing import Any, Final
 
+from klamm.cli.own_files import has_other_data, is_ready_file
 from klamm.server.config.values import ConfigError
 
 log = logging.getLogger(__name__)
 
 STANDARD_OUTPUT: Final = "-"
-_CHECKED_BYTES: Final = 1 << 20
 
 
 def prepare_ready_file(path: str | None) -> None:
@@ -32,19 +32,10 @@ def prepare_ready_file(path: str | None) -> None:
         raise ConfigError("--ready-file", path, f"a file in an existing directory; {directory} does not exist")
     if os.path.isdir(target):
         raise ConfigError("--ready-file", path, "a file, not a directory")
-    if not os.path.isfile(target):
-        return
-    with open(target, "rb") as file:
-        data = file.read(_CHECKED_BYTES)
-    if not data.strip():
-        return  # created by a caller that waits until it has data
-    try:
-        is_ours = "bootstrap_servers" in json.loads(data)
-    except (ValueError, TypeError, RecursionError):
-        is_ours = False
-    if not is_ours:
+    if has_other_data(target, is_ready_file):
         raise ConfigError("--ready-file", path, "a new file, or one written by klamm; this file has other data")
-    os.remove(target)
+    if os.path.isfile(target) and os.path.getsize(target):  # an empty one stays: its creator waits until it has data
+        os.remove(target)
 
 
 def write_ready(path: str, ready: Mapping[str, Any]) -> None:

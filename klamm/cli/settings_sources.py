@@ -12,12 +12,16 @@ from klamm.server.config.values import ConfigError
 
 
 class Sources(NamedTuple):
-    """The arguments of `BrokerConfig.load`, with config providers resolved. `names`: all settings with a value."""
+    """The arguments of `BrokerConfig.load`, with config providers resolved. `names`: all settings with a value.
+
+    `references`: the settings of the file as they are written, if there are config providers.
+    """
 
     properties: Sequence[Property]
     environ: Mapping[str, str]
     overrides: Mapping[str, str]
     names: frozenset[str]
+    references: Mapping[str, str] = {}
 
 
 def read_properties(path: str) -> list[Property]:
@@ -48,4 +52,5 @@ def read_sources(config_file: str | None, environ: Mapping[str, str], override: 
         {**environ, **{v.variable: escape_value(providers.resolve(v.name, v.value)) for v in settings_from(environ)}},
         {name: providers.resolve(name, text) for name, text in overrides.items()},
         names,
+        {p.name: p.value for p in properties},
     )

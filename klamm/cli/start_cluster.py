@@ -59,6 +59,7 @@ def run_cluster(args: argparse.Namespace, environ: Mapping[str, str], default_di
             sources.environ,
             sources.overrides,
             args.memory,
+            sources.references,
         )
         plan = plan_nodes(options)
         with locked(directory):
@@ -131,7 +132,8 @@ def command_of(
     args: argparse.Namespace, node: ClusterNode, ready_file: str, pipe: int, settings: Mapping[str, str] | None = None
 ) -> list[str]:
     """The command line of one node. `settings`: more than its file has."""
-    command = [sys.executable, "-m", "klamm", "start", "--config", node.settings_file, "--profile", args.profile]
+    # -P: a module in the user's folder must not replace one of Python's.
+    command = [sys.executable, "-P", "-m", "klamm", "start", "--config", node.settings_file, "--profile", args.profile]
     command += ["--ready-file", ready_file, "--log-format", args.log_format, "--log-level", args.log_level]
     command += ["--end-with", str(pipe)]
     before, after = (

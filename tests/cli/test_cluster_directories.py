@@ -143,3 +143,14 @@ def test_brokers_with_free_ports_keep_them_unless_they_are_taken(tmp_path: Path)
     assert second[0] != first[0]
     assert second[1] == first[1]
     assert ports() == second
+
+
+@pytest.mark.parametrize("name", ["cluster.json", "formatting", "node-2/server.properties", "node-1/ready.json"])
+def test_files_of_the_user_are_not_replaced(tmp_path: Path, name: str) -> None:
+    (tmp_path / name).parent.mkdir(exist_ok=True)
+    (tmp_path / name).write_text('{"mine": true}')
+    with pytest.raises(StorageError, match=f"klamm has not written .*{name}"):
+        prepare(ClusterOptions(str(tmp_path), 2, port=0))
+    assert {path: path.read_text() for path in tmp_path.rglob("*") if path.is_file()} == {
+        tmp_path / name: '{"mine": true}'
+    }

@@ -151,3 +151,16 @@ def test_a_file_that_is_not_there(tmp_path: Path, capsys: pytest.CaptureFixture[
 def test_an_address_that_is_taken(cluster: Cluster, capsys: pytest.CaptureFixture[Any]) -> None:
     status, _, err = run("--listen", cluster.bootstrap_servers, "--to", "127.0.0.1:1", capsys=capsys)
     assert (status, "in use" in err) == (1, True)
+
+
+def test_a_trace_replaces_only_an_earlier_trace(
+    cluster: Cluster, tmp_path: Path, capsys: pytest.CaptureFixture
+) -> None:
+    file = tmp_path / "notes"
+    file.write_text("mine")
+    assert main(["proxy", "--listen", ":0", "--to", cluster.bootstrap_servers, "--record", str(file)]) == 2
+    assert "this file has other data" in capsys.readouterr().err
+    assert file.read_text() == "mine"
+    file.write_text('{"klamm_trace":1}\nan earlier event\n')
+    ProxyProcess(tmp_path, cluster.bootstrap_servers, "--record", str(file)).stop()
+    assert json.loads(file.read_text())["to"] == cluster.bootstrap_servers

@@ -33,7 +33,17 @@ def test_a_new_file_an_empty_one_and_that_of_an_earlier_start(tmp_path: Path) ->
     assert os.listdir(tmp_path) == ["ready.json"]
 
 
-@pytest.mark.parametrize("text", ['{"name": "my project"}', "[1]", "3", "notes"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        '{"name": "my project"}',
+        "[1]",
+        "3",
+        "notes",
+        '["bootstrap_servers"]',
+        '{"bootstrap_servers": "a:1", "topic": "t"}',
+    ],
+)
 def test_other_data_is_left_alone(tmp_path: Path, text: str) -> None:
     path = tmp_path / "package.json"
     path.write_text(text)

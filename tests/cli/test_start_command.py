@@ -260,3 +260,22 @@ def test_version_and_help() -> None:
     assert all(command in top for command in ("start", "format", "cluster", "kproto", "version"))
     assert "--ready-file" in run("start", "--help").stdout
     assert run("nonsense").returncode == 2
+
+
+def test_a_cluster_beside_modules_of_the_user_and_with_secrets_of_a_provider(tmp_path: Path) -> None:
+    for name in ("queue", "json", "asyncio"):
+        (tmp_path / f"{name}.py").write_text("raise SystemExit('the module of the user')")
+    (tmp_path / "given.properties").write_text(
+        "config.providers=env\n"
+        "config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n"
+        "delegation.token.secret.key=${env:KEY}\nnum.partitions=${env:COUNT}\n"
+    )
+    with started(tmp_path, "--brokers", "1", "--config", "given.properties", KEY="hush", COUNT="7") as (_, ready):
+        topic = CreateTopicsRequest.CreatableTopic(name="t", num_partitions=-1, replication_factor=-1)
+        with WireClient(ready["bootstrap_servers"]) as client:
+            assert (
+                client.ask(CreateTopicsRequest(topics=[topic]), 7, CreateTopicsResponse).topics[0].num_partitions == 7
+            )
+    written = tmp_path / "klamm-data/node-1/server.properties"
+    assert "delegation.token.secret.key=${env:KEY}\n" in written.read_text()
+    assert written.stat().st_mode & 0o077 == 0

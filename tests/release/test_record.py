@@ -100,3 +100,10 @@ def test_the_command_reports_errors_without_a_traceback() -> None:
     )  # fmt: skip
     assert done.returncode == 2
     assert done.stderr.startswith("compat.release record: '4.4' is not the version of a release")
+
+
+def test_a_folder_with_other_files_is_not_replaced(tmp_path: Path) -> None:
+    (tmp_path / "errors.json").write_text("{}")
+    (tmp_path / "notes.txt").write_text("mine")
+    with pytest.raises(ReleaseError, match=r"has more than a corpus: notes\.txt$"):
+        record.run("4.9.0", tmp_path)
