@@ -1,7 +1,8 @@
 """Finds callbacks that hold an event loop too long, and names the place.
 
 What counts is the CPU time that the loop's own thread spends in one callback: neither other processes nor other threads
-add to it. Garbage collections are not counted, since what they cost depends on the tests that ran before.
+add to it. Garbage collections are not counted, since what they cost depends on the tests that ran before. It still
+depends on the machine, so tests that use it have the mark `soak`.
 """
 
 from __future__ import annotations

@@ -11,6 +11,8 @@ import pytest
 
 from tests.loop_watchdog import LoopHeld, LoopWatchdog
 
+pytestmark = pytest.mark.soak
+
 
 def _work(cpu_ms: float, watchdog: LoopWatchdog | None = None) -> None:
     """Use the processor, and with a `watchdog` go on until it has seen where."""

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from klamm.console.avro_data import write_avro
 from klamm.registry.avro.parser import parse_avro
 from tests.loop_watchdog import LoopWatchdog
 from tests.served_node import served_node
 
 
+@pytest.mark.soak
 async def test_lists_of_large_records() -> None:
     value = json.dumps([{"name": f"name {i}", "number": i} for i in range(8000)]).encode()
     async with served_node("--rest", "0", "--console", "0") as served:
@@ -26,6 +29,7 @@ async def test_lists_of_large_records() -> None:
             assert response.body.count(b'"offset":') == 100
 
 
+@pytest.mark.soak
 async def test_a_large_value_with_a_schema() -> None:
     schema = '{"type": "array", "items": "int"}'
     data = write_avro(parse_avro(schema), list(range(200_000)))

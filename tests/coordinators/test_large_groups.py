@@ -2,33 +2,8 @@
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Callable
-from types import FrameType
-from typing import Any
-
-import pytest
-
 from tests.coordinators.group_lab import GroupLab, Member
-
-
-def bytecodes(call: Callable[[], Any]) -> int:
-    """How many Python executes for `call`."""
-    count = 0
-
-    def trace(frame: FrameType, event: str, _: Any) -> Any:
-        nonlocal count
-        frame.f_trace_opcodes, frame.f_trace_lines = True, False
-        count += event == "opcode"
-        return trace
-
-    before = sys.gettrace()
-    sys.settrace(trace)
-    try:
-        call()
-    finally:
-        sys.settrace(before)
-    return count
+from tests.counting import bytecodes
 
 
 def rejoining(size: int) -> tuple[GroupLab, list[Member]]:
@@ -41,8 +16,10 @@ def rejoining(size: int) -> tuple[GroupLab, list[Member]]:
     return lab, members
 
 
-@pytest.mark.parametrize("size", [20, 200])
-async def test_a_join_does_not_iterate_over_all_members(size: int) -> None:
-    lab, members = rejoining(size)
-    assert bytecodes(members[0].ask_join) < 1600
-    assert bytecodes(lab.member(version=3).ask_join) < 1600
+async def test_a_join_does_not_iterate_over_all_members() -> None:
+    def costs(size: int) -> list[int]:
+        lab, members = rejoining(size)
+        return [bytecodes(members[0].ask_join), bytecodes(lab.member(version=3).ask_join)]
+
+    for small, large in zip(costs(20), costs(200), strict=True):
+        assert large < small + 180, "less than one more for each member"

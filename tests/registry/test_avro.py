@@ -12,6 +12,7 @@ from klamm.registry.avro.compatibility import differences, message
 from klamm.registry.avro.parser import parse_avro
 from klamm.registry.avro.schema import AvroError
 from klamm.registry.avro.text import avro_text
+from tests.counting import bytecodes
 from tests.registry.recorded import Registry, rows
 
 
@@ -144,6 +145,7 @@ def test_a_default_that_is_too_large_for_a_double_is_kept() -> None:
 
 
 @pytest.mark.parametrize("text", ['"int" ' + "/* " * 100_000, '/"' + '\\"' * 100_001])
+@pytest.mark.soak
 def test_a_comment_or_string_without_an_end_is_found_quickly(text: str) -> None:
     begun = process_time()
     with pytest.raises(AvroError, match="has no end"):
@@ -151,14 +153,16 @@ def test_a_comment_or_string_without_an_end_is_found_quickly(text: str) -> None:
     assert process_time() - begun < 1
 
 
-def test_schemas_that_share_their_references_are_parsed_quickly() -> None:
-    registry = Registry()
-    for i in range(150):
-        names = [f"T{j}" for j in range(max(0, i - 2), i)]
-        tree = {"type": "record", "name": f"T{i}", "fields": [{"name": name, "type": name} for name in names]}
-        references = [{"name": name, "subject": name, "version": 1} for name in names]
-        registry.json("POST", f"/subjects/T{i}/versions", {"schema": json.dumps(tree), "references": references})
-    begun = process_time()
-    restarted = Registry(registry.partition)
-    assert "T0" in restarted.json("GET", "/subjects/T149/versions/1?format=resolved")["schema"]
-    assert process_time() - begun < 1.5
+def test_shared_references_are_parsed_once() -> None:
+    def cost(count: int) -> int:
+        registry = Registry()
+        for i in range(count):
+            names = [f"T{j}" for j in range(max(0, i - 2), i)]
+            tree = {"type": "record", "name": f"T{i}", "fields": [{"name": name, "type": name} for name in names]}
+            references = [{"name": name, "subject": name, "version": 1} for name in names]
+            registry.json("POST", f"/subjects/T{i}/versions", {"schema": json.dumps(tree), "references": references})
+        path = f"/subjects/T{count - 1}/versions/1?format=resolved"
+        assert "T0" in Registry(registry.partition).json("GET", path)["schema"]
+        return bytecodes(lambda: Registry(registry.partition).json("GET", path))
+
+    assert cost(20) < 5 * cost(10), "parsing a schema for each path to it would take a hundred times as long"

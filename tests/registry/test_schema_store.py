@@ -5,7 +5,6 @@ from __future__ import annotations
 import gc
 import json
 import weakref
-from time import process_time
 from typing import Any
 
 import pytest
@@ -22,6 +21,7 @@ from klamm.registry.stored_schema import SchemaContent
 from klamm.reply import Reply
 from tests.clock import FakeClock
 from tests.coordinators.group_lab import FakePartition
+from tests.counting import bytecodes
 from tests.registry.recorded import Registry
 
 INT = {"schema": '"int"'}
@@ -222,12 +222,13 @@ def test_stored_schemas_are_formatted_and_compared_on_the_thread() -> None:
 
 
 def test_many_subjects_can_have_one_schema() -> None:
-    partition = FakePartition()
-    append(partition, *(schema(f"subject-{i}", 1, 1) for i in range(1000)))
-    begun = process_time()
-    registry = Registry(partition)
-    assert registry.json("GET", "/schemas/ids/1?subject=subject-999")["subject"] == "subject-999"
-    assert process_time() - begun < 1
+    def cost(count: int) -> int:
+        partition = FakePartition()
+        append(partition, *(schema(f"subject-{i}", 1, 1) for i in range(count)))
+        assert Registry(partition).json("GET", "/schemas/ids/1?subject=subject-29")["subject"] == "subject-29"
+        return bytecodes(lambda: Registry(partition).json("GET", "/schemas/ids/1?subject=subject-29"))
+
+    assert cost(300) < 11 * cost(30)
 
 
 def test_an_invalid_schema_of_another_program_has_no_other_format() -> None:

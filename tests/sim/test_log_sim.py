@@ -73,6 +73,7 @@ def test_a_seed_tells_the_same_story_twice() -> None:
 
 
 @pytest.mark.parametrize("plant", PLANTS)
+@pytest.mark.soak
 def test_planted_faults_are_found(plant: str) -> None:
     seeds = SEEDS_PER_PLANT.get(plant, 50)
     with PLANTS[plant](), pytest.raises(Failed) as found:

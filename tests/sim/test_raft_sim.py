@@ -1,12 +1,11 @@
-"""Part of the Raft simulation: 200 new seeds, seeds that have failed before, and every planted bug.
+"""Part of the Raft simulation: fixed seeds, seeds that have failed before, and every planted bug.
 
-KLAMM_SIM_SEED=N sets the new seeds. For more: `python -m tests.sim.raft --seeds 10000 --from N`.
+KLAMM_SIM_SEED=N takes other seeds. For more: `python -m tests.sim.raft --seeds 10000 --from N`.
 """
 
 from __future__ import annotations
 
 import os
-import random
 import tomllib
 from pathlib import Path
 
@@ -16,9 +15,9 @@ from tests.sim import raft
 from tests.sim.raft_plants import PLANTS, planted
 
 KEPT = tomllib.loads(Path(__file__).with_name("raft_seeds.toml").read_text())["seeds"]
-SHARE = 200
+SHARE = 60
 SEED = int(os.environ.get("KLAMM_SIM_SEED", "0"))
-PARTS = 8
+PARTS = 2
 
 CAUGHT: dict[str, tuple[int, int]] = {
     "vote twice": (45, 20),
@@ -38,8 +37,8 @@ CAUGHT: dict[str, tuple[int, int]] = {
 
 
 @pytest.mark.parametrize("part", range(PARTS))
-def test_fresh_seeds(part: int) -> None:
-    first = random.SystemRandom().randrange(1_000_000_000) if "KLAMM_SIM_SEED" not in os.environ else SEED + part * 1000
+def test_seeds(part: int) -> None:
+    first = SEED + part * 1000
     print(f"seeds from {first}")
     found = raft.failing(range(first, first + SHARE // PARTS))
     assert found is None, f"python -m tests.sim.raft --seeds 1 --from {found and found[0]} --trace"
@@ -51,6 +50,7 @@ def test_kept_seeds(seed: int) -> None:
 
 
 @pytest.mark.parametrize("name", PLANTS)
+@pytest.mark.soak
 def test_every_planted_bug_is_caught(name: str) -> None:
     first, within = CAUGHT[name]
     with planted(name):

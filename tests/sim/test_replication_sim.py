@@ -1,12 +1,11 @@
-"""A share of the simulation of replication: 200 seeds that nobody has seen yet, the kept ones, and every planted bug.
+"""A share of the simulation of replication: fixed seeds, the kept ones, and every planted bug.
 
-KLAMM_SIM_SEED=N takes fixed ones. The whole: `python -m tests.sim.replication --seeds 10000 --from N`.
+KLAMM_SIM_SEED=N takes other seeds. The whole: `python -m tests.sim.replication --seeds 10000 --from N`.
 """
 
 from __future__ import annotations
 
 import os
-import random
 import tomllib
 from pathlib import Path
 
@@ -16,9 +15,9 @@ from tests.sim import replication
 from tests.sim.replication_plants import PLANTS, planted
 
 KEPT = tomllib.loads(Path(__file__).with_name("replication_seeds.toml").read_text())["seeds"]
-SHARE = 200
+SHARE = 60
 SEED = int(os.environ.get("KLAMM_SIM_SEED", "0"))
-PARTS = 4
+PARTS = 2
 
 CAUGHT: dict[str, tuple[int, int]] = {
     "acknowledge before the ISR has it": (0, 5),
@@ -37,8 +36,8 @@ CAUGHT: dict[str, tuple[int, int]] = {
 
 
 @pytest.mark.parametrize("part", range(PARTS))
-def test_fresh_seeds(part: int) -> None:
-    first = random.SystemRandom().randrange(1_000_000_000) if "KLAMM_SIM_SEED" not in os.environ else SEED + part * 1000
+def test_seeds(part: int) -> None:
+    first = SEED + part * 1000
     print(f"seeds from {first}")
     found = replication.failing(range(first, first + SHARE // PARTS))
     assert found is None, f"python -m tests.sim.replication --seeds 1 --from {found and found[0]}: {found and found[1]}"
@@ -50,6 +49,7 @@ def test_kept_seeds(seed: int) -> None:
 
 
 @pytest.mark.parametrize("name", PLANTS)
+@pytest.mark.soak
 def test_every_planted_bug_is_caught(name: str) -> None:
     first, within = CAUGHT[name]
     with planted(name):

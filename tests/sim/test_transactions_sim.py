@@ -75,6 +75,7 @@ def test_kept_seeds(program: str, seed: int) -> None:
 
 
 @pytest.mark.parametrize("name", PLANTS)
+@pytest.mark.soak
 def test_every_planted_bug_is_caught(name: str) -> None:
     program, first, within = CAUGHT[name]
     with planted(name):

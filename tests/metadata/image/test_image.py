@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 import pytest
@@ -12,6 +11,7 @@ from klamm.kproto.errors import ProtocolError
 from klamm.kproto.schema import Message
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.metadata.record_codec import TYPES
+from tests.counting import bytecodes
 
 A, B = b"a" * 16, b"b" * 16
 
@@ -218,18 +218,16 @@ def test_local_changes() -> None:
     assert [(p.name, p.partition_id) for p in others.leaders] == [("a", 0), ("a", 1)]
 
 
-def test_ten_thousand_partitions_are_cheap_to_add_to() -> None:
-    """A new topic copies two tables of topics, not 10,000 partitions: far below a millisecond each."""
-    records: list[Message] = []
-    for topic in range(100):
-        topic_id = topic.to_bytes(16, "big")
-        records.append(m.TopicRecord(name=f"t{topic}", topic_id=topic_id))
-        records += [partition(topic_id, number) for number in range(100)]
-    image = after(EMPTY, *records)
-    assert image.topics.partition_count() == 10_000
-    began = time.thread_time()
-    for number in range(200):
-        topic_id = (1000 + number).to_bytes(16, "big")
-        image = after(image, m.TopicRecord(name=f"new{number}", topic_id=topic_id), partition(topic_id, 0))
-    took_ms = (time.thread_time() - began) * 1000
-    assert took_ms / 200 < 1.0
+def test_a_new_topic_does_not_copy_the_partitions_of_others() -> None:
+    def cost(topics: int) -> int:
+        records: list[Message] = []
+        for topic in range(topics):
+            topic_id = topic.to_bytes(16, "big")
+            records.append(m.TopicRecord(name=f"t{topic}", topic_id=topic_id))
+            records += [partition(topic_id, number) for number in range(20)]
+        image, new = after(EMPTY, *records), b"n" * 16
+        added = m.TopicRecord(name="new", topic_id=new), partition(new, 0)
+        assert after(image, *added).topics.by_name["t0"].partitions is image.topics.by_name["t0"].partitions
+        return bytecodes(lambda: after(image, *added))
+
+    assert cost(100) < 2 * cost(2)

@@ -146,6 +146,7 @@ def warm_up(route: Route) -> None:
 
 
 @pytest.mark.parametrize(("kind", "key", "path"), CASES)
+@pytest.mark.soak
 def test_it_holds_nobody_up(addresses: dict[int, str], kind: int, key: int, path: tuple[str, ...]) -> None:
     route = find_route(key, kind)
     assert route is not None
@@ -178,6 +179,7 @@ def test_others_are_served_meanwhile() -> None:
             assert served > 20
 
 
+@pytest.mark.soak
 def test_thousands_of_topics_are_created_and_deleted(addresses: dict[int, str]) -> None:
     """For real: their records are a transaction, their files are made in turns."""
     row = CreateTopicsRequest.CreatableTopic

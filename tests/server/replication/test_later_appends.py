@@ -225,6 +225,7 @@ def test_damaged_and_large() -> None:
 
 
 @pytest.mark.asyncio(loop_factories=["asyncio"])
+@pytest.mark.soak
 async def test_a_small_batch_with_large_content_does_not_block_the_loop(loop_watchdog: type[LoopWatchdog]) -> None:
     served = Served()
     served.batch_checks = BatchChecks(new_thread_io("batches", 1))

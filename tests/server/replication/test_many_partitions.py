@@ -26,6 +26,7 @@ async def lab() -> AsyncIterator[Lab]:
     await lab.stop()
 
 
+@pytest.mark.soak
 async def test_partitions_are_created_and_deleted_in_steps(lab: Lab, loop_watchdog: type[LoopWatchdog]) -> None:
     await lab.start(1, dirs=("/a", "/b"))
     lab.create([1])  # the first use imports and compiles modules
