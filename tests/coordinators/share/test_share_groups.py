@@ -186,3 +186,20 @@ async def test_other_members_cannot_join() -> None:
     assert lab.offsets("g") == {}
     lab.consumer("c", group="h").join()
     assert lab.sharer("a", group="h").ask_join() == errors.GROUP_ID_NOT_FOUND
+
+
+@pytest.mark.parametrize("is_initializing", [False, True])
+async def test_added_partitions_are_read_from_their_start(is_initializing: bool) -> None:
+    """A topic that is new to the group starts at -1, which means share.auto.offset.reset."""
+    lab = ShareGroupLab(t=1, u=1)
+    lab.states.hold = is_initializing
+    member = lab.sharer("a").join()
+    member.beat()
+    lab.grow("t", 1, 3)
+    member.beat(subscribed_topic_names=["t", "u"])
+    names = lab.image.topics.by_id
+    starts = {
+        names[topic.topic_id].name: [(row.partition, row.start_offset) for row in topic.partitions]
+        for topic in lab.states.requests[-1].topics
+    }
+    assert starts == {"t": [(1, 0), (2, 0)], "u": [(0, -1)]}

@@ -80,11 +80,7 @@ class ShareGroups:
 
         def respond(beat: Heartbeat) -> ShareGroupHeartbeatResponse:
             if beat.uninitialized:
-                offsets = {
-                    topic_id: dict.fromkeys(sorted(partitions), -1)
-                    for topic_id, partitions in beat.uninitialized.items()
-                }
-                self._initialize(request.group_id, offsets, beat.state_epoch)
+                self._initialize(request.group_id, beat.uninitialized, beat.state_epoch)
             return beat.response
 
         beat = self._runtime.execute(

@@ -21,7 +21,8 @@ from klamm.coordinators.groups.member_deadlines import SESSION_EXPIRED, Cause, K
 from klamm.coordinators.groups.share import share_records as records
 from klamm.coordinators.groups.share.share_group import ShareGroup, share_group
 from klamm.coordinators.groups.share.share_member import NOTHING, ShareMember
-from klamm.coordinators.groups.share.share_partitions import NO_PARTITIONS, ByTopic, joined, uninitialized
+from klamm.coordinators.groups.share.share_offsets import Offsets
+from klamm.coordinators.groups.share.share_partitions import ByTopic, joined, uninitialized
 from klamm.coordinators.runtime.changes import Changes
 from klamm.coordinators.runtime.coordinator_record import Entry
 from klamm.kproto import errors
@@ -39,10 +40,10 @@ log = logging.getLogger(__name__)
 
 
 class Heartbeat(NamedTuple):
-    """The response, and the partitions to initialize, with the group's epoch as their state epoch."""
+    """The response, and the start offsets to initialize, with the group's epoch as their state epoch."""
 
     response: ShareGroupHeartbeatResponse
-    uninitialized: ByTopic = NO_PARTITIONS
+    uninitialized: Offsets | None = None
     state_epoch: int = 0
 
 
@@ -249,8 +250,12 @@ class ShareHeartbeat:
 
     def _begin_initializing(
         self, changes: Changes, group: ShareGroup, before: ShareMember, after: ShareMember
-    ) -> ByTopic:
-        """The partitions that members read and that have no state. They are initialized once this is committed."""
+    ) -> Offsets:
+        """The partitions that members read and that have no state. They are initialized once this is committed.
+
+        A topic that is new to the group starts at -1, which means `share.auto.offset.reset`. Partitions that were
+        added to a known one start at 0: all their records are younger than the subscription (KAFKA-20742).
+        """
         topics, group_id = self._topics.image.topics, group.group_id
         missing = uninitialized(topics, group.counts_with(before, after), self._known_partitions(group))
         if missing:
@@ -258,7 +263,11 @@ class ShareHeartbeat:
             self._requested_ms.setdefault(group_id, {}).update(dict.fromkeys(missing, now_ms))
             partitions = group.partitions.begin_initializing(missing)
             changes.records.append(records.partitions_record(group_id, partitions, topics))
-        return missing
+        initializing, initialized, _ = group.partitions
+        return {
+            topic_id: dict.fromkeys(sorted(found), 0 if topic_id in initialized or topic_id in initializing else -1)
+            for topic_id, found in missing.items()
+        }
 
     def _known_partitions(self, group: ShareGroup) -> ByTopic:
         """The partitions that are initialized, or that the share coordinator may still be initializing."""
