@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import logging
+from collections import deque
 from collections.abc import Iterator
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.produce import ProduceRequest
-from klamm.kproto.records import Record, batches, build_batch, iter_records
+from klamm.kproto.records import HEADER_SIZE, Record, batches, build_batch, iter_records
 from klamm.metadata.features import SHARE_VERSION
 from klamm.reply import Reply
+from klamm.steps import Steps, Work
 
 if TYPE_CHECKING:
     from klamm.metadata.image.topics import TopicImage
@@ -32,8 +36,14 @@ _VERSION_MIN: Final = 2
 _ENABLED: Final = "errors.deadletterqueue.group.enable"
 _CREATES: Final = "errors.deadletterqueue.auto.create.topics.enable"
 _PREFIX: Final = "errors.deadletterqueue.topic.name.prefix"
-_BATCH_BYTES_MAX: Final = 500_000
-"""Half of the default of max.message.bytes, as headers add to it."""
+_BATCH_BYTES_MAX: Final = 1 << 20
+_BATCH_RECORDS_MAX: Final = 250
+"""Larger batches would block the event loop. A single record can be as large as the topic allows."""
+_DECOMPRESSED_BYTES_MAX: Final = 16 << 20
+"""Records of larger batches are not copied, unless the topic accepts that size."""
+_READ_BYTES: Final = 16384
+_REFUSED: Final = frozenset({errors.MESSAGE_TOO_LARGE, errors.RECORD_LIST_TOO_LARGE, errors.INVALID_RECORD})
+"""Errors that may concern only some records of a batch."""
 _TIMEOUT_MS: Final = 30000
 _RETRY_MS: Final = 100.0
 """Doubled with each attempt."""
@@ -57,6 +67,7 @@ class DeadLetters:
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
         self._open: dict[int, BrokerChannel | LocalChannel] = {}
+        self._steps = Steps(lambda: broker.clock)
 
     def are_written(self, settings: ShareGroupSettings) -> bool:
         """Whether a group has a dead-letter topic."""
@@ -65,64 +76,65 @@ class DeadLetters:
 
     def write(self, letter: DeadLetter, settings: ShareGroupSettings) -> Reply[None]:
         """Resolves when the topic has the records, or cannot get them: the group must go on."""
-        done: Reply[None] = Reply()
-        records = _records_of(letter, settings.copies_dead_letters, self._broker.clock.time_ms())
-        self._attempt(letter, settings, records, None, done, 1)
+        done = self._steps.begin(self._write(letter, settings))
+        assert done is not None
         return done
 
     def close(self) -> None:
         """The broker stops."""
+        self._steps.close()
         for channel in self._open.values():
             channel.close()
 
-    def _attempt(
-        self,
-        letter: DeadLetter,
-        settings: ShareGroupSettings,
-        rest: Iterator[list[Record]],
-        records: list[Record] | None,
-        done: Reply[None],
-        attempt: int,
-    ) -> None:
-        """Write one batch after the other. `records`: the batch of the last attempt, if that has failed."""
-        records = next(rest, None) if records is None else records
-        if records is None:
-            done.resolve(None)
-            return
+    def _write(self, letter: DeadLetter, settings: ShareGroupSettings) -> Work[None]:
+        yield
+        name, failures = settings.dead_letter_topic, 0
+        outbox = _Outbox(letter, settings.copies_dead_letters, self._broker.clock.time_ms())
+        while outbox.left:
+            try:
+                yield from self._write_batch(name, letter.partition.index, outbox)
+                failures = 0
+            except KafkaError as error:
+                failures += 1
+                if failures == _ATTEMPTS or not errors.info(error.code).retriable:
+                    outbox.give_up(outbox.left, error)
+                else:
+                    pause: Reply[None] = Reply()
+                    self._broker.clock.call_later(_RETRY_MS * 2 ** (failures - 1), partial(pause.resolve, None))
+                    yield pause
+            except Exception as error:
+                log.exception("cannot write the dead letters of share group %s", letter.group_id)
+                outbox.give_up(outbox.left, KafkaError(errors.UNKNOWN_SERVER_ERROR, repr(error)))
+        if outbox.lost:
+            log.warning(
+                "cannot write %d records of %s-%d, offsets %d to %d, of share group %s to the dead-letter topic %s: %s",
+                outbox.lost, letter.partition.topic, letter.partition.index, letter.first, letter.last, letter.group_id,
+                name, outbox.reason,
+            )  # fmt: skip
 
-        def responded(response: Any) -> None:
-            code, message = _result_of(response)
-            if not code:
-                self._attempt(letter, settings, rest, None, done, 1)
-            elif attempt < _ATTEMPTS and errors.info(code).retriable:
-                again = partial(self._attempt, letter, settings, rest, records, done, attempt + 1)
-                self._broker.clock.call_later(_RETRY_MS * 2 ** (attempt - 1), again)
-            else:
-                self._give_up(letter, settings, message, done)
-
-        name, broker = settings.dead_letter_topic, self._broker
-        image = broker.metadata.image
-        topic, prefix = image.topics.by_name.get(name), str(broker.settings.broker(image, _PREFIX))
+    def _write_batch(self, name: str, index: int, outbox: _Outbox) -> Work[None]:
+        """Send the next records, with the current settings of the topic. Raises KafkaError."""
+        settings, image = self._broker.settings, self._broker.metadata.image
+        topic, prefix = image.topics.by_name.get(name), str(settings.broker(image, _PREFIX))
         if not name.startswith(prefix):
-            self._give_up(letter, settings, f"its name does not begin with {prefix}, which is {_PREFIX}", done)
-        elif topic is None:
-            if broker.settings.broker(image, _CREATES):
-                self._create(name).then(lambda _: responded(errors.UNKNOWN_TOPIC_OR_PARTITION))
-            else:
-                self._give_up(letter, settings, f"it does not exist, and {_CREATES} is false", done)
-        elif not broker.settings.topic(image, name)[_ENABLED]:
-            self._give_up(letter, settings, f"it does not have {_ENABLED}=true", done)
+            raise KafkaError(errors.INVALID_CONFIG, f"its name does not begin with {prefix}, which is {_PREFIX}")
+        if topic is None:
+            if not settings.broker(image, _CREATES):
+                raise KafkaError(errors.INVALID_CONFIG, f"it does not exist, and {_CREATES} is false")
+            yield from _response(self._create(name))
+            raise KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION)
+        values: dict[str, Any] = settings.topic(image, name)
+        if not values[_ENABLED]:
+            raise KafkaError(errors.INVALID_CONFIG, f"it does not have {_ENABLED}=true")
+        records = outbox.next_batch(values["max.message.bytes"])
+        response = yield from _response(self._send(topic, index % len(topic.partitions), records))
+        code = response.responses[0].partition_responses[0].error_code
+        if code in _REFUSED:
+            outbox.refused(len(records), KafkaError(code))
+        elif code:
+            raise KafkaError(code)
         else:
-            self._send(topic, letter.partition.index % len(topic.partitions), records).then(responded)
-
-    def _give_up(self, letter: DeadLetter, settings: ShareGroupSettings, reason: str, done: Reply[None]) -> None:
-        partition = letter.partition
-        log.warning(
-            "cannot write %s-%d offsets %d to %d of share group %s to the dead-letter topic %s: %s",
-            partition.topic, partition.index, letter.first, letter.last, letter.group_id,
-            settings.dead_letter_topic, reason,
-        )  # fmt: skip
-        done.resolve(None)
+            outbox.remove(len(records))
 
     def _send(self, topic: TopicImage, index: int, records: list[Record]) -> Reply[Any]:
         leader_id = topic.partitions[index].leader
@@ -148,58 +160,102 @@ class DeadLetters:
         return self._broker.controller.send(CreateTopicsRequest(topics=[topic], timeout_ms=_TIMEOUT_MS))
 
 
-def _result_of(response: Any) -> tuple[int, str]:
-    """The error code and message of a write."""
-    if isinstance(response, int):
-        code = response
-    elif isinstance(response, Exception):
-        return errors.NETWORK_EXCEPTION, repr(response)
-    else:
-        code = response.responses[0].partition_responses[0].error_code
-    return code, errors.info(code).message if code else ""
+def _response(reply: Reply[Any]) -> Work[Any]:
+    """Wait for the response to a request. Raises KafkaError: NETWORK_EXCEPTION."""
+    try:
+        return (yield reply)
+    except Exception as error:
+        raise KafkaError(errors.NETWORK_EXCEPTION, repr(error)) from error
 
 
-def _records_of(letter: DeadLetter, has_copies: bool, now_ms: int) -> Iterator[list[Record]]:
-    """The records for the dead-letter topic, in batches that it accepts."""
-    partition = letter.partition
-    headers = {
-        "topic": partition.topic.encode(),
-        "partition": b"%d" % partition.index,
-        "offset": b"",
-        "group": letter.group_id.encode(),
-        "delivery.count": b"%d" % letter.delivery_count,
-        "message": letter.reason,
-    }
-    found: list[Record] = []
-    size = 0
-    originals = _originals(letter) if has_copies else iter(())
-    original = next(originals, None)
-    for offset in range(letter.first, letter.last + 1):
-        key = value = None
-        if original is not None and original.offset == offset:
-            key, value = original.key, original.value
-            original = next(originals, None)
-        headers["offset"] = b"%d" % offset
-        tags = tuple((f"__dlq.errors.{name}", text) for name, text in headers.items())
-        found.append(Record(len(found), now_ms, key, value, tags))
-        size += 200 + len(key or b"") + len(value or b"")
-        if size >= _BATCH_BYTES_MAX:
-            yield found
-            found, size = [], 0
-    if found:
-        yield found
+class _Outbox:
+    """The records of one `DeadLetter` that the topic does not have yet."""
+
+    def __init__(self, letter: DeadLetter, has_copies: bool, now_ms: int) -> None:
+        self.left = letter.last - letter.first + 1
+        self.lost, self.reason = 0, ""
+        self._letter, self._now_ms = letter, now_ms
+        self._max_bytes, self._max_records = 0, _BATCH_RECORDS_MAX
+        self._unread = self._records(self._originals() if has_copies else iter(()))
+        self._ready: deque[Record] = deque()
+
+    def next_batch(self, max_bytes: int) -> list[Record]:
+        """The first records, as many as fit a batch of `max_bytes`, but at least one."""
+        self._max_bytes = max_bytes
+        found: list[Record] = []
+        room = min(max_bytes, _BATCH_BYTES_MAX) - HEADER_SIZE
+        for index in range(min(self.left, self._max_records)):
+            if index == len(self._ready):
+                self._ready.append(next(self._unread))
+            room -= _size(self._ready[index])
+            if room < 0 and found:
+                break
+            found.append(self._ready[index]._replace(offset=index))
+        return found
+
+    def remove(self, count: int) -> None:
+        """The topic has the first records."""
+        self.left -= count
+        for _ in range(min(count, len(self._ready))):
+            self._ready.popleft()
+
+    def refused(self, count: int, error: KafkaError) -> None:
+        """The topic has refused the first records. Try fewer of them, and one alone without its copy."""
+        first = self._ready[0]
+        if count > 1:
+            self._max_records = count // 2
+        elif first.key is not None or first.value is not None:
+            self._ready[0] = first._replace(key=None, value=None)
+        else:
+            self.give_up(1, error)
+
+    def give_up(self, count: int, error: KafkaError) -> None:
+        """The topic cannot get the first records."""
+        self.lost += count
+        self.reason = error.message or errors.info(error.code).message
+        self.remove(count)
+
+    def _records(self, originals: Iterator[Record]) -> Iterator[Record]:
+        """One for each offset."""
+        letter = self._letter
+        headers = {
+            "topic": letter.partition.topic.encode(),
+            "partition": b"%d" % letter.partition.index,
+            "offset": b"",
+            "group": letter.group_id.encode(),
+            "delivery.count": b"%d" % letter.delivery_count,
+            "message": letter.reason,
+        }
+        original = next(originals, None)
+        for offset in range(letter.first, letter.last + 1):
+            key = value = None
+            if original is not None and original.offset == offset:
+                key, value = original.key, original.value
+                original = next(originals, None)
+            headers["offset"] = b"%d" % offset
+            tags = tuple((f"__dlq.errors.{name}", text) for name, text in headers.items())
+            yield Record(0, self._now_ms, key, value, tags)
+
+    def _originals(self) -> Iterator[Record]:
+        """The records that the log still has, and that can be read."""
+        partition_log, offset, last = self._letter.partition.log, self._letter.first, self._letter.last
+        while (offset := max(offset, partition_log.log_start_offset)) <= last:
+            try:
+                read = list(batches(partition_log.read(offset, _READ_BYTES, copied=True).data))
+            except KafkaError:
+                return
+            if not read:
+                return
+            for batch in read:
+                if batch.base_offset > last:
+                    return
+                with suppress(KafkaError):
+                    records = iter_records(batch, max(self._max_bytes, _DECOMPRESSED_BYTES_MAX))
+                    yield from (record for record in records if offset <= record.offset <= last)
+                offset = batch.next_offset
 
 
-def _originals(letter: DeadLetter) -> Iterator[Record]:
-    """The records that the log still has."""
-    partition_log, offset = letter.partition.log, letter.first
-    offset = max(offset, partition_log.log_start_offset)
-    while offset <= letter.last:
-        data = partition_log.read(offset, _BATCH_BYTES_MAX, min_one=True, copied=True).data
-        if not data:
-            return
-        for batch in batches(data):
-            for record in iter_records(batch):
-                if offset <= record.offset <= letter.last:
-                    yield record
-            offset = batch.next_offset
+def _size(record: Record) -> int:
+    """The bytes of a record in a batch, and a few more: lengths and offsets are counted with their largest size."""
+    headers = sum(len(name) + len(text or b"") + 4 for name, text in record.headers)
+    return len(record.key or b"") + len(record.value or b"") + headers + 20

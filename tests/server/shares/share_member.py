@@ -38,8 +38,11 @@ def topic_id_of(wire: WireClient, topic: str) -> bytes:
 def produce(wire: WireClient, topic: str, count: int, timestamp: int | None = None) -> None:
     """One batch."""
     at = int(time.time() * 1000) if timestamp is None else timestamp
+    produce_batch(wire, topic, build_batch([Record(n, at, None, b"%d" % n) for n in range(count)]))
+
+
+def produce_batch(wire: WireClient, topic: str, data: bytes) -> None:
     row = ProduceRequest.TopicProduceData
-    data = build_batch([Record(n, at, None, b"%d" % n) for n in range(count)])
     rows = [row(name=topic, partition_data=[row.PartitionProduceData(index=0, records=data)])]
     answer = wire.ask(ProduceRequest(acks=-1, timeout_ms=5000, topic_data=rows), 11, ProduceResponse)
     assert answer.responses[0].partition_responses[0].error_code == errors.NONE

@@ -8,8 +8,12 @@ from typing import Any
 import pytest
 
 from compat.waiting import wait_until
-from klamm.kproto import errors, records
+from klamm.kproto import compression, errors, records
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
+from klamm.kproto.messages.incremental_alter_configs import (
+    IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse,
+)
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 from tests.server.shares.share_member import (
@@ -19,6 +23,7 @@ from tests.server.shares.share_member import (
     begin_group,
     coordinator_of,
     produce,
+    produce_batch,
     topic_id_of,
 )
 
@@ -26,7 +31,7 @@ from tests.server.shares.share_member import (
 def letters(wire: WireClient, topic: str) -> list[tuple[int, bytes | None, str]]:
     """Offset, value and reason of the records in a dead-letter topic; nothing while it does not exist."""
     row = FetchRequest.FetchTopic
-    wants = [row.FetchPartition(partition=0, fetch_offset=0, partition_max_bytes=1 << 20)]
+    wants = [row.FetchPartition(partition=0, fetch_offset=0, partition_max_bytes=1 << 24)]
     request = FetchRequest(max_wait_ms=0, topics=[row(topic=topic, partitions=wants)])
     found = wire.ask(request, 12, FetchResponse).responses[0].partitions[0]
     read = []
@@ -127,3 +132,75 @@ def test_another_leader_writes_what_is_missing(tmp_path: Path) -> None:
             member = ShareMember(wire, "g", topic_id_of(wire, "t"), "b")
             assert member.fetch(max_wait_ms=100) == []
             wait_until(lambda: [offset for offset, _, _ in letters(wire, "dlq.t")] == [0, 1])
+
+
+ENABLED = {"errors.deadletterqueue.group.enable": "true"}
+
+
+def rejected(world: World, sizes: list[int], keys: bytes | None = None) -> None:
+    """Produce one compressed batch with values of these sizes, and reject it. `keys`: 0 for a record without one."""
+    rows = [records.Record(n, 1, b"k" if keys and keys[n] else None, b"v" * size) for n, size in enumerate(sizes)]
+    produce_batch(world.wire, "t", records.build_batch(rows, compression=compression.GZIP))
+    ((first, last, _),) = world.member.fetch(max_wait_ms=5000)
+    assert world.member.acknowledge(first, last, REJECT) == errors.NONE
+
+
+def copied_sizes(world: World, count: int) -> list[tuple[int, int | None]]:
+    """Offset and size of the copy for the records in dlq.t, once it has so many."""
+    wait_until(lambda: len(letters(world.wire, "dlq.t")) >= count, lambda: len(letters(world.wire, "dlq.t")))
+    return [(offset, None if value is None else len(value)) for offset, value, _ in letters(world.wire, "dlq.t")]
+
+
+@pytest.mark.parametrize(
+    ("broker", "topic", "sizes", "without_copy"),
+    [
+        ({}, {"max.message.bytes": "100000"}, [1000] * 200, []),
+        ({}, {"max.message.bytes": "400"}, [10, 10, 500, 10], [2]),
+        ({"message.max.bytes": "20000"}, {}, [9000, 9000, 9000, 30000, 19000], [3]),
+        ({}, {}, [400_000, 700_000, 10, 2_000_000, 10], [3]),
+        ({}, {"max.message.bytes": "3000000"}, [10, 2_000_000, 10], []),
+        ({}, {"max.message.bytes": "3000000", "segment.bytes": "1048576"}, [10, 2_000_000, 10], [1]),
+        ({}, {}, [10, 17_000_000], [0, 1]),
+    ],
+)
+def test_batches_fit_the_topic(
+    broker: dict[str, str], topic: dict[str, str], sizes: list[int], without_copy: list[int]
+) -> None:
+    with Cluster(config=broker) as cluster:
+        cluster.create_topic("t")
+        cluster.create_topic("dlq.t", config={**ENABLED, **topic})
+        world = World(cluster, "dlq.t", errors_deadletterqueue_copy_record_enable="true")
+        rejected(world, sizes)
+        expected = [(offset, None if offset in without_copy else size) for offset, size in enumerate(sizes)]
+        assert copied_sizes(world, len(sizes)) == expected
+        world.wire.close()
+
+
+def test_a_limit_that_is_changed_while_the_group_runs() -> None:
+    with Cluster() as cluster:
+        cluster.create_topic("t")
+        cluster.create_topic("dlq.t", config=ENABLED)
+        world = World(cluster, "dlq.t", errors_deadletterqueue_copy_record_enable="true")
+        rejected(world, [5000, 5000])
+        assert copied_sizes(world, 2) == [(0, 5000), (1, 5000)]
+        row = IncrementalAlterConfigsRequest.AlterConfigsResource
+        limit = row.AlterableConfig(name="message.max.bytes", config_operation=0, value="3000")
+        request = IncrementalAlterConfigsRequest(
+            resources=[row(resource_type=4, resource_name="", configs=[limit])], validate_only=False
+        )
+        assert not world.wire.ask(request, 1, IncrementalAlterConfigsResponse).responses[0].error_code
+        rejected(world, [2000, 5000, 2000])
+        assert copied_sizes(world, 5)[2:] == [(2, 2000), (3, None), (4, 2000)]
+        world.wire.close()
+
+
+def test_a_refused_record_does_not_take_others_with_it(caplog: pytest.LogCaptureFixture) -> None:
+    """A compacted topic needs keys."""
+    with Cluster() as cluster:
+        cluster.create_topic("t")
+        cluster.create_topic("dlq.t", config={**ENABLED, "cleanup.policy": "compact"})
+        world = World(cluster, "dlq.t", errors_deadletterqueue_copy_record_enable="true")
+        rejected(world, [1, 2, 3, 4, 5], keys=bytes([1, 1, 0, 1, 1]))
+        assert copied_sizes(world, 4) == [(0, 1), (1, 2), (3, 4), (4, 5)]
+        wait_until(lambda: "cannot write 1 records of t-0" in caplog.text)
+        world.wire.close()
