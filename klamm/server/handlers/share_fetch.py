@@ -18,8 +18,9 @@ from klamm.server.security.permissions import Operation, authorizer_of
 from klamm.server.security.topic_access import refused_topics
 from klamm.server.shares.acknowledgements import Acknowledged, acknowledge
 from klamm.server.shares.share_checks import checked_member, name_leaders
+from klamm.server.shares.share_partition import Fetched
 from klamm.server.shares.share_sessions import ENDS, OPENS, ConnectionKey, ShareSession, TopicPartition
-from klamm.server.shares.waiting_share_fetch import Fetched, Results, WaitingShareFetch
+from klamm.server.shares.waiting_share_fetch import Results, WaitingShareFetch
 
 Topic = ShareFetchResponse.ShareFetchableTopicResponse
 Data = Topic.PartitionData

@@ -1,18 +1,22 @@
-"""Which of the fetched records a member gets (KIP-932), and in which portions."""
+"""Which of the fetched records a member gets (KIP-932), and in which portions.
+
+As in Kafka, offsets that compaction has removed before the first fetched batch are skipped. Later ones are acquired and
+counted like records; members acknowledge them as gaps.
+"""
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_right
 from collections.abc import Iterator, Sequence
+from itertools import groupby
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from klamm.coordinators.shares.state_batches import ARCHIVED
-from klamm.server.shares.delivery import ACQUIRED, Batch, Delivery, Span
+from klamm.server.shares.delivery import ACQUIRED, UNREAD, Batch, Delivery, Span
 
 _THROTTLED_COUNT_MIN: Final = 2
 
-_last = attrgetter("last")
+_first = attrgetter("first")
 
 
 class FetchedBatch(NamedTuple):
@@ -49,17 +53,29 @@ class Acquired(NamedTuple):
     delivery_count: int
 
 
+def last_needed(delivery: Delivery, first_offset: int, limits: Limits) -> int:
+    """The offset up to which `acquire` needs batches, if the first one begins at `first_offset`."""
+    room = _room(delivery, limits)
+    for span in delivery.available(first_offset):
+        room -= span.last - max(span.first, first_offset) + 1
+        if room <= 0:
+            return span.last + room if limits.is_strict or span.batch is UNREAD else span.batch.last
+    if delivery.window >= limits.max_locks:
+        return delivery.new_offset - 1
+    return max(delivery.new_offset, first_offset) + room - 1
+
+
 def acquire(delivery: Delivery, member: str, fetched: Sequence[FetchedBatch], limits: Limits) -> list[Acquired]:
-    """Give available records, then new ones, to a member."""
-    _archive_aborted(delivery, fetched)
-    spans = _available(delivery, fetched[-1].last, limits)
-    taken = sum(span.size for span in spans)
-    is_throttled = bool(spans) and _is_throttled(spans[0], limits)
-    if not is_throttled and taken < limits.max_records and delivery.window < limits.max_locks:
-        spans += _new(delivery, fetched, limits, limits.max_records - taken)
+    """Give available records, then new ones, to a member. `fetched` was read from the next offset of `delivery`."""
+    delivery.archive_available(delivery.start_offset, fetched[0].first - 1)
+    chosen = list(_choose(delivery, fetched, limits))
+    for batch in fetched:
+        # Records of aborted transactions are not delivered. Their state need not be stored: the log has it.
+        if batch.is_aborted and chosen:
+            delivery.archive_available(batch.first, min(batch.last, chosen[-1][1]))
     found: list[Acquired] = []
     last: Span | None = None
-    for span in spans:
+    for span in (span for offsets in chosen for span in delivery.between(*offsets) if span.is_available):
         span.state, span.member, span.deadline_ms = ACQUIRED, member, limits.deadline_ms
         span.count += 1
         if last is not None and last.batch is span.batch and last.last + 1 == span.first and last.count == span.count:
@@ -67,50 +83,67 @@ def acquire(delivery: Delivery, member: str, fetched: Sequence[FetchedBatch], li
         else:
             found.append(Acquired(span.first, span.last, span.count))
         last = span
-    delivery.advance()
     return found
 
 
-def _archive_aborted(delivery: Delivery, fetched: Sequence[FetchedBatch]) -> None:
-    """Records of aborted transactions are not delivered. Their state need not be stored: the log has it."""
-    for batch in fetched:
-        if batch.is_aborted and batch.first < delivery.new_offset:
-            delivery.archive_available(batch.first, batch.last)
+def _room(delivery: Delivery, limits: Limits) -> int:
+    """The number of offsets to acquire. If no lock is free, that is for available records only."""
+    free = limits.max_locks - delivery.window
+    return min(limits.max_records, free) if free > 0 else limits.max_records
 
 
-def _available(delivery: Delivery, last_offset: int, limits: Limits) -> list[Span]:
-    """Records to deliver again. Portions are not divided, unless the limit is strict.
+def _choose(delivery: Delivery, fetched: Sequence[FetchedBatch], limits: Limits) -> Iterator[tuple[int, int]]:
+    """The first and last offsets of the spans to acquire, in order."""
+    end, has_free_locks = fetched[-1].last, delivery.window < limits.max_locks
+    room = left = _room(delivery, limits)
+    available = [span for span in delivery.available(fetched[0].first) if span.first <= end]
+    for batch, same in groupby(available, attrgetter("batch")):
+        spans = list(same)
+        if batch is UNREAD:
+            for first, last in [(span.first, min(span.last, end)) for span in spans]:
+                if left > 0:
+                    last = _add_new(delivery, fetched, Batch(first, last), limits, left)
+                    left -= last - first + 1
+                    yield first, last
+        else:
+            is_throttled = max(span.count for span in spans) >= _throttle_from(limits)
+            if is_throttled and left < room:
+                return
+            for first, last in _again(spans, end, limits, left):
+                delivery.divide(last + 1)
+                left -= last - first + 1
+                yield first, last
+            if is_throttled:
+                return
+        if left <= 0:
+            return
+    first = max(delivery.new_offset, fetched[0].first)
+    if has_free_locks and first <= end:
+        yield first, _add_new(delivery, fetched, Batch(first, end), limits, left)
 
-    Records that have failed often are delivered alone and in ever smaller numbers, as one of them may be the reason.
+
+def _again(spans: Sequence[Span], end: int, limits: Limits, room: int) -> Iterator[tuple[int, int]]:
+    """The available records of one portion to deliver again: all up to `end`, unless the limit is strict.
+
+    Records that have failed often are delivered in ever smaller numbers, and alone at last: one of them may be the
+    reason.
     """
-    if delivery.next_offset >= delivery.new_offset:
-        return []
-    found: list[Span] = []
-    taken, index = 0, bisect_left(delivery.spans, delivery.next_offset, key=_last)
-    while index < len(delivery.spans):
-        span = delivery.spans[index]
-        if span.first > last_offset:
-            break
-        if span.is_available:
-            if taken >= limits.max_records and (limits.is_strict or span.batch is not found[-1].batch):
-                break
-            is_throttled = _is_throttled(span, limits)
-            if is_throttled and found:
-                break
-            size = span.size
-            if limits.is_strict:
-                size = min(size, limits.max_records - taken)
-            if is_throttled:
-                size = min(size, _throttled_size(span, limits))
-            end = min(span.first + size - 1, last_offset)
-            if end < span.last:
-                delivery.divide(end + 1)
-            found.append(span)
-            taken += span.size
-            if is_throttled:
-                break
-        index += 1
-    return found
+    taken, most, is_throttled = 0, room if limits.is_strict else end + 1, False
+    for span in spans:
+        if span.count >= max(limits.delivery_limit - 1, _THROTTLED_COUNT_MIN):
+            if not taken:
+                yield span.first, span.first
+            return
+        if not is_throttled and span.count >= _throttle_from(limits):
+            is_throttled = True
+            size = max(1, (span.batch.last - span.batch.first + 1) >> (span.count - _throttle_from(limits) + 1))
+            if size > taken:
+                most = min(most, size)
+        last = min(span.last, end, span.first + most - taken - 1)
+        taken += last - span.first + 1
+        yield span.first, last
+        if taken == most:
+            return
 
 
 def _throttle_from(limits: Limits) -> int:
@@ -118,62 +151,22 @@ def _throttle_from(limits: Limits) -> int:
     return max(_THROTTLED_COUNT_MIN, (limits.delivery_limit + 1) // 2)
 
 
-def _is_throttled(span: Span, limits: Limits) -> bool:
-    return span.count >= _throttle_from(limits)
+def _add_new(delivery: Delivery, fetched: Sequence[FetchedBatch], unread: Batch, limits: Limits, room: int) -> int:
+    """Add `room` offsets from the start of `unread`, and the rest of their last record batch, as available portions.
 
-
-def _throttled_size(span: Span, limits: Limits) -> int:
-    if span.count >= limits.delivery_limit - 1:
-        return 1
-    size = span.batch.last - span.batch.first + 1
-    return max(1, size >> (span.count - _throttle_from(limits) + 1))
-
-
-def _new(delivery: Delivery, fetched: Sequence[FetchedBatch], limits: Limits, max_records: int) -> list[Span]:
-    """New records, up to the end of a record batch. What exceeds a strict limit is available to others."""
-    room = min(max_records, limits.max_locks - delivery.window)
-    fresh = [batch for batch in fetched if batch.last >= delivery.new_offset]
-    if not fresh:
-        return []
-    begin = max(delivery.new_offset, fresh[0].first)
-    reached = next((n for n, batch in enumerate(fresh, 1) if batch.last - begin + 1 >= room), len(fresh))
-    fresh = fresh[:reached]
-    found: list[Span] = []
-    for portion in _portions(fresh, begin, limits):
-        batch = Batch(max(begin, portion[0].first), portion[-1].last)
-        for span in _spans(batch, portion):
-            delivery.append(span)
-            if span.state != ARCHIVED:
-                found.append(span)
-    if limits.is_strict and fresh[-1].last - begin + 1 > room:
-        delivery.divide(begin + room)
-        delivery.may_have_available = True
-        found = [span for span in found if span.first < begin + room]
-    return found
-
-
-def _portions(fresh: Sequence[FetchedBatch], begin: int, limits: Limits) -> Iterator[Sequence[FetchedBatch]]:
-    """The batches in groups of at least `batch_size` records, or all if they are no more."""
-    if limits.is_strict or fresh[-1].last - begin + 1 <= limits.batch_size:
-        yield fresh
-        return
-    low = 0
-    for high, batch in enumerate(fresh, 1):
-        if batch.last - max(begin, fresh[low].first) + 1 >= limits.batch_size:
-            yield fresh[low:high]
-            low = high
-    if low < len(fresh):
-        yield fresh[low:]
-
-
-def _spans(batch: Batch, portion: Sequence[FetchedBatch]) -> Iterator[Span]:
-    """A portion as spans: one, unless parts of it are aborted."""
-    first = batch.first
-    for one in portion:
-        if one.is_aborted:
-            if one.first > first:
-                yield Span(batch, first, one.first - 1)
-            yield Span(batch, max(one.first, first), one.last, ARCHIVED)
-            first = one.last + 1
-    if first <= batch.last:
-        yield Span(batch, first, batch.last)
+    Returns the last offset to acquire. What exceeds a strict limit is left to others.
+    """
+    first = unread.first
+    enough = min(first + room - 1, unread.last)
+    high = bisect_right(fetched, enough, key=_first)
+    last = min(max(enough, fetched[high - 1].last), unread.last)
+    if not limits.is_strict:
+        for batch in fetched[:high]:
+            if batch.first - first >= max(limits.batch_size, 1):
+                delivery.add(Batch(first, batch.first - 1))
+                first = batch.first
+    delivery.add(Batch(first, last))
+    if limits.is_strict:
+        delivery.divide(enough + 1)
+        return enough
+    return last

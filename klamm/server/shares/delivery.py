@@ -7,7 +7,8 @@ effect when the share coordinator has it (`settle`); until then its records belo
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -30,6 +31,10 @@ class Batch(NamedTuple):
 
     first: int
     last: int
+
+
+UNREAD: Final = Batch(-1, -1)
+"""The batch of offsets that the stored state leaves out. They are acquired like new ones, if the log has them."""
 
 
 class Span:
@@ -80,30 +85,41 @@ class Delivery:
         """The next state of records that are rejected or fail too often: ARCHIVING if a dead-letter topic gets them."""
         for batch in batches:
             if batch.first_offset > self.new_offset:
-                self.append(
-                    Span(Batch(self.new_offset, batch.first_offset - 1), self.new_offset, batch.first_offset - 1)
-                )
+                self._append(Span(UNREAD, self.new_offset, batch.first_offset - 1))
             first, last = max(batch.first_offset, start_offset), batch.last_offset
-            self.append(Span(Batch(first, last), first, last, batch.delivery_state, batch.delivery_count))
-        self.may_have_available = True
-        self.advance()
+            self._append(Span(Batch(first, last), first, last, batch.delivery_state, batch.delivery_count))
+        self._may_have_available = True
+        self._advance()
 
-    def append(self, span: Span) -> None:
-        """Add records that follow the last ones."""
+    def _append(self, span: Span) -> None:
         self.spans.append(span)
         self.new_offset = span.last + 1
         if span.state in _FINAL:
             self.delivered += span.size
 
+    def add(self, batch: Batch) -> None:
+        """Add available records that are new, or part of one unread span. Offsets that they skip are not in the log."""
+        if batch.first < self.new_offset:
+            (span,) = self._cut_out(*batch)
+            span.batch = batch
+        else:
+            if not self.spans:
+                self.start_offset = batch.first
+            self._append(Span(batch, *batch))
+        self._may_have_available = True
+
+    def available(self, offset: int) -> Iterator[Span]:
+        """The available spans that end at `offset` or later."""
+        if self._may_have_available:
+            later = islice(self.spans, bisect_left(self.spans, offset, key=_last), None)
+            yield from (span for span in later if span.is_available)
+
     @property
     def next_offset(self) -> int:
         """Where the next fetch reads: the first available record, or the first new one."""
-        if self.may_have_available:
-            for span in self.spans:
-                if span.is_available:
-                    return span.first
-            self.may_have_available = False
-        return self.new_offset
+        span = next(self.available(self.start_offset), None)
+        self._may_have_available = span is not None
+        return self.new_offset if span is None else span.first
 
     @property
     def window(self) -> int:
@@ -196,13 +212,13 @@ class Delivery:
                 target, span.target = span.target, None
                 if target is not None and is_stored:
                     self._set(span, target)
-        self.advance()
+        self._advance()
 
     def _set(self, span: Span, state: int) -> None:
         span.state = state
         if state == AVAILABLE:
             span.member = ""
-            self.may_have_available = True
+            self._may_have_available = True
         elif state in _FINAL:
             self.delivered += span.size
 
@@ -211,7 +227,7 @@ class Delivery:
         for span in self._cut_out(max(first, self.start_offset), last):
             if span.is_available:
                 self._set(span, ARCHIVED)
-        self.advance()
+        self._advance()
 
     # -- the start offset
 
@@ -222,9 +238,9 @@ class Delivery:
         self._cut_out(self.start_offset, offset - 1)
         self._drop(bisect_left(self.spans, offset, key=_last))
         self.start_offset, self.new_offset = offset, max(self.new_offset, offset)
-        self.advance()
+        self._advance()
 
-    def advance(self) -> None:
+    def _advance(self) -> None:
         """Everything at the start that is delivered needs no state."""
         count = next((i for i, span in enumerate(self.spans) if span.state not in _FINAL), len(self.spans))
         if count:

@@ -15,11 +15,11 @@ from klamm.kproto.messages.read_share_group_state import ReadShareGroupStateRequ
 from klamm.kproto.messages.write_share_group_state import WriteShareGroupStateRequest
 from klamm.log import timestamps
 from klamm.reply import Reply
-from klamm.server.shares.acquiring import Acquired, Limits, acquire
+from klamm.server.shares.acquiring import Acquired, Limits, acquire, last_needed
 from klamm.server.shares.dead_letters import FAILED, REJECTED, DeadLetter, DeadLetters
 from klamm.server.shares.delivery import REJECT, RENEW, Acknowledgement, Delivery
 from klamm.server.shares.share_group_settings import ShareGroupSettings, reset_duration_ms
-from klamm.server.shares.share_records import READ_BYTES_MIN, ShareRecords, read_records
+from klamm.server.shares.share_records import ShareRecords, readable_bytes
 
 if TYPE_CHECKING:
     from klamm.seams import Clock, Timer
@@ -38,6 +38,8 @@ _LEADER_CODES: Final = {
     errors.INVALID_REQUEST: errors.UNKNOWN_SERVER_ERROR,
 }
 """Errors of the share coordinator, as members get them."""
+_ROUNDS_MAX: Final = 8
+"""A fetch that finds only aborted records so many times returns without any. The next one continues."""
 
 
 class ShareStates(Protocol):
@@ -60,6 +62,16 @@ class Portion(NamedTuple):
     max_records: int
     batch_size: int
     is_strict: bool
+    max_bytes: int
+    min_one: bool
+    """Whether the first batch may exceed `max_bytes`."""
+
+
+class Fetched(NamedTuple):
+    """The acquired records of a partition, with the batches that contain them."""
+
+    records: memoryview
+    acquired: list[Acquired]
 
 
 class SharePartition:
@@ -78,8 +90,6 @@ class SharePartition:
         self._waiting: dict[Callable[[], None], None] = {}
         """Fetches that wait for records, in the order of their arrival."""
         self._timer: Timer | None = None
-        self._read_bytes = READ_BYTES_MIN
-        """Somewhat more than the last fetch needed."""
         self._load()
 
     def _settings(self) -> ShareGroupSettings:
@@ -140,34 +150,52 @@ class SharePartition:
 
     # -- fetching
 
-    def read(self, max_bytes: int, max_records: int) -> ShareRecords | None:
-        """What can be acquired next; None if there is nothing. Raises KafkaError."""
+    def _next_offsets(self, settings: ShareGroupSettings) -> range:
+        """The offsets from the next one to acquire to the end that the group sees."""
         assert self._delivery is not None
-        delivery, settings, partition_log = self._delivery, self._settings(), self.partition.log
-        delivery.skip_to(partition_log.log_start_offset)
+        delivery = self._delivery
+        delivery.skip_to(self.partition.log.log_start_offset)
         offset = delivery.next_offset
         if offset == delivery.new_offset and delivery.window >= settings.partition_max_record_locks:
-            return None
-        records = read_records(
-            self.partition, offset, max_bytes, max_records, settings.isolation_level, self._read_bytes
-        )
-        if records is not None:
-            self._read_bytes = max(len(records.data) * 5 // 4, READ_BYTES_MIN)
-        return records
+            return range(offset, offset)
+        return range(offset, self.partition.visible_end(settings.isolation_level))
 
-    def acquire(self, member: str, records: ShareRecords, portion: Portion) -> list[Acquired]:
-        """Give a member what has just been read. May be nothing, if all of it belongs to aborted transactions."""
+    def readable_bytes(self, *, is_counted: bool) -> float:
+        """The size of the log from the next record to acquire; 1 for any, unless `is_counted`. Raises KafkaError."""
+        offsets = self._next_offsets(self._settings())
+        if offsets and is_counted:
+            return readable_bytes(self.partition.log, offsets)
+        return bool(offsets)
+
+    def fetch(self, member: str, portion: Portion) -> Fetched | None:
+        """Acquire the next records for a member. Raises KafkaError."""
         assert self._delivery is not None
-        settings = self._settings()
+        delivery, settings = self._delivery, self._settings()
         limits = Limits(
-            *portion,
+            portion.max_records,
+            portion.batch_size,
+            portion.is_strict,
             settings.partition_max_record_locks,
             settings.delivery_count_limit,
             self._clock.monotonic_ms() + settings.record_lock_duration_ms,
         )
-        acquired = acquire(self._delivery, member, records.batches, limits)
-        self._expire_later()
-        return acquired
+        for _ in range(_ROUNDS_MAX):
+            offsets = self._next_offsets(settings)
+            records = ShareRecords(
+                self.partition.log,
+                offsets,
+                portion.max_bytes,
+                min_one=portion.min_one,
+                marks_aborted=settings.isolation_level == 1,
+            )
+            records.read_to(offsets.start)
+            if not records.batches:
+                break
+            records.read_to(last_needed(delivery, records.batches[0].first, limits))
+            if acquired := acquire(delivery, member, records.batches, limits):
+                self._expire_later()
+                return Fetched(records.holding(acquired), acquired)
+        return None
 
     def wait(self, waiter: Callable[[], None]) -> None:
         """Call `waiter` whenever there may be something to acquire, until `forget`."""

@@ -2,69 +2,118 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from bisect import bisect_left, bisect_right
+from collections import defaultdict, deque
+from collections.abc import Iterator, Sequence
+from operator import attrgetter
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.records import batches
 from klamm.server.shares.acquiring import Acquired, FetchedBatch
 
 if TYPE_CHECKING:
     from klamm.kproto.records import Batch
-    from klamm.log.log_reader import FetchData
-    from klamm.server.replication.partition import Partition
+    from klamm.log.partition_log import PartitionLog
+    from klamm.log.segment import LogSegment
+    from klamm.log.txn_index import AbortedTxn
 
-READ_BYTES_MIN: Final = 4096
-_READ_BYTES_MAX: Final = 4194304
+_READ_BYTES_MIN: Final = 4096
+_GROWTH_MAX: Final = 16
+"""A read is at most so many times as large as all before it: the size of the next records is only a guess."""
+
+_first = attrgetter("first")
 
 
-class ShareRecords(NamedTuple):
-    """Whole batches, in order."""
+class ShareRecords:
+    """Whole batches from the one with `offset`: at most `max_bytes`, unless `min_one` allows a larger first one.
 
-    data: memoryview
-    batches: Sequence[FetchedBatch]
+    A member may accept megabytes and get a few records, so batches are only read when `read_to` needs them.
+    """
+
+    def __init__(
+        self, log: PartitionLog, offsets: range, max_bytes: int, *, min_one: bool, marks_aborted: bool
+    ) -> None:
+        self.batches: list[FetchedBatch] = []
+        self._needed = offsets.start
+        self._pieces: list[bytes | bytearray | memoryview] = []
+        self._aborted = _Aborted(log, offsets.start) if marks_aborted else None
+        self._unread = self._read(log, offsets, max_bytes, min_one)
+
+    def read_to(self, offset: int) -> None:
+        """Add batches up to the first one that has `offset` or follows it, if there are so many. Raises KafkaError."""
+        self._needed = offset
+        if not self.batches or self.batches[-1].last < offset:
+            for batch in self._unread:
+                self.batches.append(batch)
+                if batch.last >= offset:
+                    break
 
     def holding(self, acquired: Sequence[Acquired]) -> memoryview:
-        """The batches from the first to the last acquired record."""
-        first, last = acquired[0].first, acquired[-1].last
-        start = next(batch.start for batch in self.batches if batch.last >= first)
-        end = next(batch.end for batch in reversed(self.batches) if batch.first <= last)
-        return self.data[start:end]
+        """The batches from the first to the last acquired offset. One in a gap counts to the batch before it."""
+        low = bisect_right(self.batches, acquired[0].first, key=_first) - 1
+        high = bisect_right(self.batches, acquired[-1].last, key=_first) - 1
+        data = self._pieces[0] if len(self._pieces) == 1 else b"".join(self._pieces)
+        return memoryview(data)[self.batches[low].start : self.batches[high].end]
+
+    def _read(self, log: PartitionLog, offsets: range, max_bytes: int, min_one: bool) -> Iterator[FetchedBatch]:
+        offset, position, aborted = offsets.start, 0, self._aborted
+        while offset < offsets.stop:
+            size = min(self._next_size(offset, position), max(max_bytes - position, 0))
+            data = log.read(offset, size, max_offset=offsets.stop, copied=True).data
+            if not data or (position + len(data) > max_bytes and (position or not min_one)):
+                return
+            self._pieces.append(data)
+            for batch in batches(data):
+                start, offset = position, batch.next_offset
+                position += len(batch.view)
+                yield FetchedBatch(batch.base_offset, offset - 1, start, position, bool(aborted and aborted.has(batch)))
+
+    def _next_size(self, offset: int, position: int) -> int:
+        """Enough for the needed offsets, if their records are as large as those so far."""
+        if not position:
+            return _READ_BYTES_MIN
+        guess = position * (self._needed + 1 - offset) // (offset - self.batches[0].first)
+        return min(guess, position * _GROWTH_MAX) + _READ_BYTES_MIN
 
 
-def read_records(
-    partition: Partition, offset: int, max_bytes: int, max_records: int, isolation_level: int, read_bytes: int
-) -> ShareRecords | None:
-    """At most `max_bytes`, but at least one batch; no more batches than `max_records` need. None at the end of the log.
+class _Aborted:
+    """The aborted transactions from an offset on. Each is looked at once, when the batches have reached it."""
 
-    A member may accept megabytes, and the records are few: `read_bytes` are read first, then more each time. Raises
-    KafkaError.
-    """
-    log, end_offset = partition.log, partition.visible_end(isolation_level)
-    pieces: list[bytes | bytearray | memoryview] = []
-    found: list[FetchedBatch] = []
-    size, position, next_offset = read_bytes, 0, offset
-    while next_offset < end_offset and position < max(max_bytes, 1) and next_offset - offset < max_records:
-        limit = max(0, min(size, max_bytes - position))
-        read = log.read(
-            next_offset, limit, min_one=not found, max_offset=end_offset, aborted=isolation_level == 1, copied=True
-        )
-        if not read.data:
-            break
-        for batch in batches(read.data):
-            end = position + len(batch.view)
-            is_aborted = bool(read.aborted) and batch.is_transactional and _is_aborted(read, batch)
-            found.append(FetchedBatch(batch.base_offset, batch.last_offset, position, end, is_aborted))
-            position, next_offset = end, batch.next_offset
-        pieces.append(read.data)
-        size = min(size * 4, _READ_BYTES_MAX)
-    if not found:
-        return None
-    return ShareRecords(memoryview(pieces[0] if len(pieces) == 1 else b"".join(pieces)), found)
+    def __init__(self, log: PartitionLog, offset: int) -> None:
+        self._later = _aborted_from(log, offset)
+        self._known: defaultdict[int, deque[AbortedTxn]] = defaultdict(deque)
+        """By producer id, in order."""
+        self._known_below = 0
+        """No transaction in `_later` begins below this offset."""
+
+    def has(self, batch: Batch) -> bool:
+        """Whether the next batch belongs to one of them. Its marker does not: members skip that themselves."""
+        if not batch.is_transactional or batch.is_control:
+            return False
+        offset = batch.base_offset
+        while self._known_below <= offset and (txn := next(self._later, None)) is not None:
+            self._known[txn.producer_id].append(txn)
+            self._known_below = txn.last_stable_offset
+        known = self._known[batch.producer_id]
+        while known and known[0].last_offset < offset:
+            known.popleft()
+        return bool(known) and known[0].first_offset <= offset
 
 
-def _is_aborted(read: FetchData, batch: Batch) -> bool:
-    """Whether a batch belongs to an aborted transaction. Its marker does not: members skip that themselves."""
-    return not batch.is_control and any(
-        txn.producer_id == batch.producer_id and txn.first_offset <= batch.base_offset <= txn.last_offset
-        for txn in read.aborted or ()
-    )
+def _aborted_from(log: PartitionLog, offset: int) -> Iterator[AbortedTxn]:
+    """The transactions whose abort markers are at `offset` or later, in their order."""
+    segment: LogSegment | None = log.segments.floor(offset)
+    while segment is not None:
+        entries = segment.txn_index.entries
+        for index in range(bisect_left(entries, offset, key=attrgetter("last_offset")), len(entries)):
+            yield entries[index]
+        segment = log.segments.after(segment)
+
+
+def readable_bytes(log: PartitionLog, offsets: range) -> float:
+    """The size of the batches with these offsets. As in Kafka, more than one segment is enough for every fetch."""
+    start = log.reader.position_of(offsets.start)
+    if start is None:
+        return 0
+    end = log.reader.position_of(offsets.stop) or (log.active_segment, log.active_segment.written_size)
+    return end[1] - start[1] if end[0] is start[0] else float("inf")

@@ -46,7 +46,15 @@ class ShareSession:
         self.wake: Callable[[], None] | None = None
         """Lets a waiting fetch look again."""
         self.partitions: dict[TopicPartition, bool] = {}
-        """Whether the next response has to contain a partition even if nothing of it is acquired."""
+        """Whether the next response has to contain a partition even if nothing of it is acquired.
+
+        Fetches read them in this order.
+        """
+
+    def served(self, key: TopicPartition) -> None:
+        """The member has got records of a partition: all others come first now."""
+        if key in self.partitions:
+            self.partitions[key] = self.partitions.pop(key)
 
     def update(self, request: Any) -> None:
         """Apply the topics of a ShareFetch request."""

@@ -171,3 +171,18 @@ def test_aborted_records_are_not_delivered() -> None:
     assert delivery.start_offset == 3
     assert acquire(delivery, "a", [two, three._replace(is_aborted=True)], limits()) == [(3, 5, 1)]
     assert delivery.next_offset == 9
+
+
+def test_a_member_releases_only_its_own_records() -> None:
+    delivery = Delivery(0)
+    for index, member in enumerate("aba"):
+        acquire(delivery, member, log_from(5 * index, 5), limits())
+    assert delivery.release("a", LIMIT) == [(0, 4, 0, 1), (10, 14, 0, 1)]
+
+
+def test_locks_keep_their_end_after_a_partial_acknowledgement() -> None:
+    delivery = Delivery(0)
+    acquire(delivery, "a", log_from(0, 10), limits(deadline_ms=100))
+    delivery.settle(delivery.acknowledge("a", [Acknowledgement(3, 4, ACCEPT)], LIMIT, 0), is_stored=True)
+    assert delivery.expire(99, LIMIT) == []
+    assert [batch[:2] for batch in delivery.expire(100, LIMIT)] == [(0, 2), (5, 9)]

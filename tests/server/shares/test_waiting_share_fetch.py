@@ -32,9 +32,10 @@ class Partition:
     def forget(self, waiter: Any) -> None:
         self.waiters.remove(waiter)
 
-    def read(self, max_bytes: int, max_records: int) -> None:
+    def readable_bytes(self, is_counted: bool) -> int:
         if self.error is not None:
             raise self.error
+        return 0
 
 
 class Partitions:
