@@ -9,7 +9,7 @@ from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import errors
 from klamm.kproto import streams_group_records as s
 from klamm.kproto.messages.delete_groups import DeleteGroupsResponse
-from klamm.kproto.messages.streams_group_heartbeat import Endpoint, TaskIds
+from klamm.kproto.messages.streams_group_heartbeat import Endpoint, KeyValue, TaskIds
 from klamm.kproto.metadata_records import TopicRecord
 from tests.coordinators.group_lab import result
 from tests.coordinators.streams.streams_lab import StreamsLab, changelog, part, topology
@@ -280,3 +280,33 @@ def test_other_topics_do_not_matter() -> None:
     lab.change(TopicRecord(name="u", topic_id=b"u" * 16))
     lab.run(member)
     assert member.epoch == epoch
+
+
+@pytest.mark.parametrize("host", ["new", None])
+async def test_a_static_member_that_comes_back_has_only_its_new_endpoint(host: str | None) -> None:
+    lab = StreamsLab(t=2)
+    first = lab.thread("a", instance_id="i", user_endpoint=Endpoint(host="old", port=1)).join()
+    first.beat()
+    epoch = first.answer.endpoint_information_epoch
+    first.leave(-2)
+    answer = lab.thread("b", instance_id="i", user_endpoint=host and Endpoint(host=host, port=1)).join().answer
+    assert [row.user_endpoint.host for row in answer.partitions_by_user_endpoint] == ([host] if host else [])
+    assert answer.endpoint_information_epoch == epoch + 1
+
+
+@pytest.mark.parametrize(
+    ("fields", "rise"),
+    [
+        ({"rebalance_timeout_ms": 50000}, 0),
+        ({"user_endpoint": Endpoint(host="new", port=1)}, 0),
+        ({"rack_id": "other"}, 1),
+        ({"process_id": "other"}, 1),
+        ({"client_tags": [KeyValue(key="zone", value="1")]}, 1),
+    ],
+)
+async def test_which_changes_of_a_static_member_cause_an_assignment(fields: dict[str, object], rise: int) -> None:
+    lab = StreamsLab(t=2)
+    first = lab.thread("a", instance_id="i", process_id="p").join()
+    epoch = first.epoch
+    first.leave(-2)
+    assert lab.thread("b", instance_id="i", **{"process_id": "p", **fields}).join().epoch == epoch + rise

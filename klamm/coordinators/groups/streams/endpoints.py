@@ -17,8 +17,9 @@ EndpointRow = StreamsGroupHeartbeatResponse.EndpointToPartitions
 def endpoint_rows(
     group: StreamsGroup, member: StreamsMember, topology: Topology, topics: TopicsImage
 ) -> list[EndpointRow]:
-    """A row for each member with an endpoint. `member` is new or changed."""
-    others = [its for its in group.members.values() if its.endpoint is not None and its.member_id != member.member_id]
+    """A row for each member with an endpoint. `member` is new or changed, and may replace a static member."""
+    replaced = group.static_member(member.instance_id)
+    others = [its for its in group.members.values() if its.member_id != member.member_id and its is not replaced]
     return [
         EndpointRow(
             user_endpoint=Endpoint(host=its.endpoint[0], port=its.endpoint[1]),

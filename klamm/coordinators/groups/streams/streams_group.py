@@ -54,7 +54,7 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
         self.shutdown_member_id: str | None = None
         """The member that has requested the end of the application."""
         self.endpoint_epoch = 0
-        """Rises when a member with an endpoint gets other tasks."""
+        """Rises when a member gets another endpoint, or has one and gets other tasks."""
         self.task_offsets: dict[str, TaskOffsets] = {}
 
     # Records

@@ -133,7 +133,8 @@ class StreamsHeartbeat:
             changes.records.append(records.member_record(group_id, updated))
         _report_offsets(group, request)
         values = self._times.of_streams(self._topics.image, group_id)
-        application, epoch = self._update_group(changes, group, request, owned, values, updated != member)
+        has_new_member = updated != member and (request.instance_id is None or _placing(updated) != _placing(member))
+        application, epoch = self._update_group(changes, group, request, owned, values, has_new_member)
         times = self._times.of(self._topics.image, group_id, "streams")
         if group.is_empty and values.initial_delay_ms and group_id not in self._delayed:
             self._delayed.add(group_id)
@@ -155,7 +156,7 @@ class StreamsHeartbeat:
         # Kafka does not repeat a lost response, and nobody processes the tasks that were in it.
         is_wrong = owned is not None and owned != moved.assigned
         response = heartbeat_response(moved, has_new_tasks or is_wrong, status, times.heartbeat_interval_ms, values)
-        if has_new_tasks and moved.endpoint is not None:
+        if moved.endpoint != member.endpoint or (moved.assigned != member.assigned and moved.endpoint is not None):
             group.endpoint_epoch += 1
         if group.endpoint_epoch != request.endpoint_information_epoch:
             response.partitions_by_user_endpoint = endpoint_rows(
@@ -294,6 +295,11 @@ def _replaced(changes: Changes, group: StreamsGroup, known: StreamsMember, membe
     return member
 
 
+def _placing(member: StreamsMember) -> tuple[object, ...]:
+    """What the assignment depends on. Other changes of a static member cause no new one (KAFKA-20169)."""
+    return member.topology_epoch, member.rack_id, member.client_tags, member.process_id
+
+
 def _report_offsets(group: StreamsGroup, request: StreamsGroupHeartbeatRequest) -> None:
     if request.task_offsets is None and request.task_end_offsets is None:
         return
@@ -307,13 +313,14 @@ def _report_offsets(group: StreamsGroup, request: StreamsGroupHeartbeatRequest) 
 def _updated(member: StreamsMember, context: RequestContext, request: StreamsGroupHeartbeatRequest) -> StreamsMember:
     """The member with the fields of the request. Those that have not changed can be null or -1."""
     timeout_ms, endpoint, tags = request.rebalance_timeout_ms, request.user_endpoint, request.client_tags
+    known_endpoint = None if request.member_epoch == JOINS else member.endpoint
     return member._replace(
         instance_id=member.instance_id if request.instance_id is None else request.instance_id,
         rack_id=member.rack_id if request.rack_id is None else request.rack_id,
         rebalance_timeout_ms=member.rebalance_timeout_ms if timeout_ms == -1 else timeout_ms,
         topology_epoch=member.topology_epoch if request.topology is None else request.topology.epoch,
         process_id=member.process_id if request.process_id is None else request.process_id,
-        endpoint=member.endpoint if endpoint is None else (endpoint.host, endpoint.port),
+        endpoint=known_endpoint if endpoint is None else (endpoint.host, endpoint.port),
         client_tags=member.client_tags if tags is None else tuple(sorted({tag.key: tag.value for tag in tags}.items())),
         client_id=context.client_id or "",
         client_host=f"/{context.client_host}",  # as Java formats addresses
