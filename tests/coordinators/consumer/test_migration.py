@@ -211,3 +211,34 @@ async def test_without_migration() -> None:
     lab = ConsumerLab(SETTINGS._replace(consumer=settings), t=1)
     lab.consumer("a").join()
     assert result(lab.member().ask_join()).error_code == errors.INCONSISTENT_GROUP_PROTOCOL
+
+
+async def test_a_classic_member_syncs_while_the_next_assignment_waits(lab: ConsumerLab) -> None:
+    lab.values["consumer.assignment.interval.ms"] = 3000
+    modern, classic = lab.consumer("new").join(), ClassicClient(lab)
+    assert classic.join() == errors.NONE
+    assert (classic.owned, classic.beat()) == ([], errors.NONE)
+    lab.advance(3000)
+    modern.beat()
+    assert classic.sync() == errors.REBALANCE_IN_PROGRESS
+
+
+async def test_a_refused_join_has_no_member_id(lab: ConsumerLab) -> None:
+    lab.consumer("new").join()
+    classic = ClassicClient(lab, instance="i")
+    assert classic.join() == errors.NONE
+    classic.member.protocols = {"other": subscription("t")}
+    refused = result(classic.member.ask_join())
+    assert (refused.error_code, refused.member_id) == (errors.INCONSISTENT_GROUP_PROTOCOL, "")
+
+
+async def test_a_removed_member_leaves_no_deadline_behind(lab: ConsumerLab) -> None:
+    lab.consumer("new").join()
+    classic = ClassicClient(lab)
+    classic.join()
+    lab.consumer("third").join()
+    assert classic.member.heartbeat() == errors.REBALANCE_IN_PROGRESS
+    group: Any = lab.coordinator.runtime.shard("g").groups["g"]
+    assert len(group.must_join) == 1
+    classic.member.leave()
+    assert not group.must_join

@@ -38,8 +38,6 @@ class ClassicMembers:
 
     def __init__(self, parts: ShardParts, downgrade: Downgrade) -> None:
         self._parts, self._downgrade = parts, downgrade
-        self._must_join: set[tuple[str, str]] = set()
-        """The members with a deadline for their next JoinGroup."""
 
     # JoinGroup
 
@@ -55,9 +53,9 @@ class ClassicMembers:
                 return Decision(join_error(errors.MEMBER_ID_REQUIRED, member_id))
             member = self._join(changes, context, group, request, member_id)
         except KafkaError as error:
-            return Decision(join_error(error.code, request.member_id))
+            return Decision(join_error(error.code, ""))
         except ProtocolError:
-            return Decision(join_error(errors.INCONSISTENT_GROUP_PROTOCOL, request.member_id))
+            return Decision(join_error(errors.INCONSISTENT_GROUP_PROTOCOL, ""))
         assert member.classic is not None
         return changes.decide(
             JoinGroupResponse(
@@ -117,7 +115,7 @@ class ClassicMembers:
         has_new_topics = updated.topics != member.topics or pattern_change is not PatternChange.NONE
         owned = embedded.owned_partitions(subscription, parts.topics.image.topics)
         update = Update(member, updated, has_new_topics, has_new_topics, owned)
-        self._must_join.discard((group.group_id, member_id))
+        group.forget_join(member_id)
         changes.cancel_timer(("classic join", group.group_id, member_id))
         times = parts.times.of(parts.topics.image, group.group_id)
         if replaced is not None and replaced.classic is None and self._downgrade.is_due(group, [replaced], joining=1):
@@ -148,7 +146,7 @@ class ClassicMembers:
         protocol = classic.protocols[0][0]
         if request.protocol_type not in (None, embedded.CONSUMER) or request.protocol_name not in (None, protocol):
             return changes.decide(sync_error(errors.INCONSISTENT_GROUP_PROTOCOL))
-        if group.epoch > member.epoch and member.state != MemberState.UNREVOKED:
+        if group.target_epoch > member.epoch and member.state != MemberState.UNREVOKED:
             self._expect_join(changes, group, member)
             return changes.decide(sync_error(errors.REBALANCE_IN_PROGRESS))
         changes.cancel_timer(("classic sync", group.group_id, member.member_id))
@@ -196,9 +194,9 @@ class ClassicMembers:
 
     def _expect_join(self, changes: Changes, group: ConsumerGroup, member: ConsumerMember) -> None:
         """The member has to join again within its rebalance timeout. More heartbeats do not prolong it."""
-        key = group.group_id, member.member_id
-        if key not in self._must_join:
-            self._must_join.add(key)
+        if member.member_id not in group.must_join:
+            group.must_join |= {member.member_id}
+            key = group.group_id, member.member_id
             reason = "the classic member failed to join within the rebalance timeout"
             self._parts.removal.set_deadline(changes, "classic join", *key, member.rebalance_timeout_ms, reason)
 

@@ -35,6 +35,8 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
     """One group. A command that creates it works on an object that is dropped; the records create another."""
 
     type_name = "consumer"
+    must_join: frozenset[str] = frozenset()
+    """The classic members with a deadline for their next JoinGroup. It is not in the log."""
 
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
@@ -102,12 +104,18 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
         self.subscriptions.replace(old, member)
         if member is None:
             del self.members[member_id]
+            self.forget_join(member_id)
             return
         self.members[member_id] = member
         if member.instance_id is not None:
             self.static_members[member.instance_id] = member_id
         if self._taken is not None:
             _take(self._taken, member)
+
+    def forget_join(self, member_id: str) -> None:
+        """The member has joined again, or is removed."""
+        if member_id in self.must_join:
+            self.must_join -= {member_id}
 
     # Queries
 
