@@ -15,6 +15,7 @@ from klamm.coordinators.groups.classic.member_requests import sync_error
 from klamm.coordinators.groups.consumer.consumer_description import DescribedConsumerGroup, description_error
 from klamm.coordinators.groups.consumer.consumer_heartbeat import heartbeat_error
 from klamm.coordinators.groups.consumer.heartbeat_checks import check_request
+from klamm.coordinators.groups.consumer.pattern_refresh import pattern_error
 from klamm.coordinators.groups.group import DescribedGroup
 from klamm.coordinators.groups.group_events import GroupEvents
 from klamm.coordinators.groups.group_listing import (
@@ -63,7 +64,7 @@ from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.reply import Reply, gather, mapped
 from klamm.request import RequestContext
 from klamm.seams import Clock, Entropy
-from klamm.steps import Work, do_at_once, in_parts
+from klamm.steps import Steps, Work, do_at_once, in_parts, waited
 
 R = TypeVar("R")
 
@@ -92,6 +93,7 @@ class GroupCoordinator:
     ) -> None:
         """`partition_count`: see `CoordinatorRuntime`. `image` returns the current metadata."""
         self._settings, self._clock, self._image = settings, clock, image
+        self._steps = Steps(lambda: clock)
         times = TimesByGroup(group_values)
         misplaced = MisplacedGroups(lambda: self.runtime)
         self.events = events = GroupEvents(clock)
@@ -135,6 +137,7 @@ class GroupCoordinator:
 
     def close(self) -> None:
         """The broker stops."""
+        self._steps.close()
         self.runtime.close()
 
     def partition_for(self, group_id: str) -> int:
@@ -211,9 +214,17 @@ class GroupCoordinator:
             check_request(context.api_version, request, self._settings.consumer)
         except KafkaError as error:
             return heartbeat_error(error.code, error.message)
-        return self.runtime.execute(
-            request.group_id, lambda shard: shard.consumers.heartbeat(context, request), heartbeat_error
-        )
+
+        def execute(error: KafkaError | None) -> ConsumerGroupHeartbeatResponse | Reply[ConsumerGroupHeartbeatResponse]:
+            return self.runtime.execute(
+                request.group_id, lambda shard: shard.consumers.heartbeat(context, request, error), heartbeat_error
+            )
+
+        def with_pattern(pattern: str) -> Work[ConsumerGroupHeartbeatResponse]:
+            return (yield from waited(execute((yield from pattern_error(pattern)))))
+
+        pattern = request.subscribed_topic_regex
+        return self._steps.begin(with_pattern(pattern)) if pattern else execute(None)
 
     @property
     def serves_share_groups(self) -> bool:

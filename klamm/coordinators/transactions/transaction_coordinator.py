@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, TypeVar
 
+from klamm.coordinators.groups.consumer.topic_pattern import compile_pattern
 from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
 from klamm.coordinators.runtime.shard import ShardSettings
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
@@ -210,12 +211,16 @@ class TransactionCoordinator:
         if self.runtime.is_loading:
             return _not_listed(errors.COORDINATOR_LOAD_IN_PROGRESS)
         matches, unknown_states = transaction_filter(request, self._clock.time_ms())
+        text = request.transactional_id_pattern
+        pattern = (yield from compile_pattern(text)) if text else None
         results: list[ListedTransaction] = []
         for shard in self.runtime.shards:
             for ids in in_parts(shard.committed_ids(), IDS_PER_STEP):
                 for transactional_id in ids:
                     transaction = shard.committed(transactional_id)
-                    if transaction is not None and matches(transactional_id, transaction):
+                    if transaction is None or not matches(transaction):
+                        continue
+                    if pattern is None or (yield from pattern.matches(transactional_id)):
                         results.append(listed(transactional_id, transaction))
                 if len(ids) == IDS_PER_STEP:
                     yield

@@ -6,8 +6,6 @@ from collections.abc import Callable
 from itertools import groupby
 from operator import itemgetter
 
-from klamm.coordinators.groups.consumer.pattern_classes import ASCII
-from klamm.coordinators.groups.consumer.topic_pattern import TopicPattern
 from klamm.coordinators.transactions.transaction import STATES, Transaction
 from klamm.kproto import errors
 from klamm.kproto.messages.describe_transactions import DescribeTransactionsResponse
@@ -51,41 +49,21 @@ def described(transactional_id: str, transaction: Transaction | None) -> Describ
 
 def transaction_filter(
     request: ListTransactionsRequest, now_ms: int
-) -> tuple[Callable[[str, Transaction], bool], list[str]]:
-    """Whether a transaction matches the request, and the states in the request that do not exist.
-
-    Raises KafkaError if the pattern is invalid.
-    """
+) -> tuple[Callable[[Transaction], bool], list[str]]:
+    """Whether a transaction passes the filters of the request but its pattern, and the states that do not exist."""
     states = {STATES[name] for name in request.state_filters if name in STATES}
     unknown = list(dict.fromkeys(name for name in request.state_filters if name not in STATES))
     producer_ids, duration_ms = frozenset(request.producer_id_filters), request.duration_filter
-    pattern = _IdPattern(request.transactional_id_pattern) if request.transactional_id_pattern else None
 
-    def matches(transactional_id: str, transaction: Transaction) -> bool:
+    def matches(transaction: Transaction) -> bool:
         return (
             (not producer_ids or transaction.producer_id in producer_ids)
             and (not request.state_filters or transaction.state in states)
             # As in Kafka, an id without a transaction has a start time of -1, and so a long duration.
             and (duration_ms < 0 or now_ms - transaction.start_ms > duration_ms)
-            and (pattern is None or pattern.matches(transactional_id))
         )
 
     return matches, unknown
-
-
-class _IdPattern:
-    """An expression for transactional ids, which can have any character. Raises KafkaError if it is invalid."""
-
-    def __init__(self, text: str) -> None:
-        self._text, self._alphabet = text, ASCII
-        self._pattern = TopicPattern(text, ASCII)
-
-    def matches(self, transactional_id: str) -> bool:
-        if not self._alphabet.issuperset(transactional_id):
-            blocks = {ord(char) >> 8 << 8 for char in transactional_id}
-            self._alphabet = self._alphabet.union(chr(block + i) for block in blocks for i in range(256))
-            self._pattern = TopicPattern(self._text, self._alphabet)
-        return self._pattern.matches(transactional_id)
 
 
 def listed(transactional_id: str, transaction: Transaction) -> ListedTransaction:

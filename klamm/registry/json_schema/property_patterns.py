@@ -11,10 +11,13 @@ from functools import lru_cache
 from math import comb
 from typing import Final
 
-from klamm.coordinators.groups.consumer.pattern_classes import ASCII, PatternError
-from klamm.coordinators.groups.consumer.topic_pattern import TopicPattern
+from klamm.coordinators.groups.consumer.pattern_classes import PatternError
+from klamm.coordinators.groups.consumer.topic_pattern import TopicPattern, compile_pattern
+from klamm.steps import do_at_once
 
 _REPEATED_GROUP: Final = re.compile(r"\)[*+{]")
+_SIZE_MAX: Final = 4000
+"""The elements of an expression that is compiled and matched at once."""
 _STEPS_MAX: Final = 5_000_000
 """`re` takes at most 0.1 s for them."""
 
@@ -24,7 +27,7 @@ def matches(pattern: str, name: str) -> bool:
     matches nothing.
     """
     try:
-        return _compiled(pattern, ASCII.union(name)).matches(name)
+        return do_at_once(_compiled(pattern).matches(name))
     except PatternError:
         pass  # a look-ahead, for example
     repeats = sum(pattern.count(char) for char in "*+{") + 1
@@ -37,5 +40,5 @@ def matches(pattern: str, name: str) -> bool:
 
 
 @lru_cache(maxsize=64)
-def _compiled(pattern: str, alphabet: frozenset[str]) -> TopicPattern:
-    return TopicPattern(f".*(?:{pattern}).*", alphabet)
+def _compiled(pattern: str) -> TopicPattern:
+    return do_at_once(compile_pattern(f".*(?:{pattern}).*", _SIZE_MAX))

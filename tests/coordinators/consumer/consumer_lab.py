@@ -9,6 +9,7 @@ from klamm.coordinators.groups.group_settings import GroupSettings
 from klamm.kproto.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from klamm.kproto.metadata_records import PartitionRecord, RemoveTopicRecord, TopicRecord
 from klamm.metadata.image.image import EMPTY, MetadataDelta
+from klamm.reply import Reply
 from tests.coordinators.group_lab import GroupLab, result
 
 OwnedTopic = ConsumerGroupHeartbeatRequest.TopicPartitions
@@ -103,7 +104,10 @@ class Consumer:
             group_id=self.group, member_id=self.id, member_epoch=epoch, instance_id=self.instance, **fields
         )
         context = self.lab.context(68, self.version)
-        self.answer = result(self.lab.coordinator.consumer_heartbeat(context, request))
+        answer = self.lab.coordinator.consumer_heartbeat(context, request)
+        if isinstance(answer, Reply) and not answer.is_resolved:
+            self.lab.advance(0)  # a long pattern is checked in steps
+        self.answer = result(answer)
         code: int = self.answer.error_code
         if not code:
             self.id, self.epoch = self.answer.member_id, self.answer.member_epoch

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from klamm.coordinators.groups.consumer.pattern_classes import PatternError
+from klamm.coordinators.groups.consumer.topic_pattern import compile_pattern
 from klamm.kproto import errors
+from klamm.steps import Work, do_at_once
 from tests.coordinators.consumer.consumer_lab import Consumer, ConsumerLab
+from tests.coordinators.test_large_groups import bytecodes
 
 
 @pytest.fixture
@@ -87,3 +91,41 @@ async def test_thousands_of_topics_are_searched_in_steps(lab: ConsumerLab) -> No
     lab.advance(0)
     member.beat()
     assert len(member.owned) == 120
+
+
+async def test_a_thousand_names_as_alternatives(lab: ConsumerLab) -> None:
+    for name in ("prod.orders.tenant-0999.v1", "prod.orders.tenant-1000.v1"):
+        lab.create(name, 1)
+    member = reader(lab, "|".join(rf"prod\.orders\.tenant-{number:04}\.v1" for number in range(1000)))
+    member.beat()
+    assert member.owned == {"prod.orders.tenant-0999.v1": [0]}
+
+
+@pytest.mark.parametrize(
+    "text", ["(" * 300 + "x" + ")" * 300, "((x{1000}){1000}){1000}", "(?:(?:(?:){1000}){1000}){1000}"]
+)
+def test_patterns_that_are_too_large(text: str) -> None:
+    with pytest.raises(PatternError, match="too"):
+        do_at_once(compile_pattern(text))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "|".join(f"aa{number}" for number in range(400)),
+        "(?:(?:){100}){30}a*",
+        "(?:(?:a?){100}){10}",
+        r"\Q" + "a" * 2000,
+        "[" + "b" * 2000 + "a]*",
+        "a*",
+    ],
+    ids=lambda text: text[:20],
+)
+def test_steps_are_short(text: str) -> None:
+    def search() -> Work[None]:
+        pattern = yield from compile_pattern(text)
+        yield from pattern.matches("a" * (5000 if text == "a*" else 3))
+
+    work, is_running = search(), [True]
+    while is_running[-1]:
+        assert bytecodes(lambda: is_running.append(next(work, False) is None)) < 60_000

@@ -15,12 +15,13 @@ from klamm.coordinators.groups.assignors.java_order import member_order
 from klamm.coordinators.groups.assignors.known_assignors import ASSIGNORS
 from klamm.coordinators.groups.assignors.simple_assignor import assign_shares
 from klamm.coordinators.groups.consumer.pattern_classes import PatternError
-from klamm.coordinators.groups.consumer.topic_pattern import TopicPattern
+from klamm.coordinators.groups.consumer.topic_pattern import compile_pattern
 from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.groups.xxh3 import xxh3_64
 from klamm.kproto.metadata_records import PartitionRecord, RegisterBrokerRecord, TopicRecord
 from klamm.kproto.uuids import uuid_bytes
 from klamm.metadata.image.image import EMPTY, MetadataDelta
+from klamm.steps import do_at_once
 
 DATA = Path(__file__).parents[2] / "data" / "groups"
 
@@ -106,19 +107,11 @@ def test_assignments_of_share_groups() -> None:
 def test_patterns(line: dict[str, Any]) -> None:
     if "error" in line:
         with pytest.raises(PatternError) as refused:
-            TopicPattern(line["pattern"])
+            do_at_once(compile_pattern(line["pattern"]))
         assert refused.value.message == line["error"]
     else:
-        pattern = TopicPattern(line["pattern"])
-        assert {name: pattern.matches(name) for name in line["names"]} == line["names"]
-
-
-@pytest.mark.parametrize(
-    "text", ["x{1000}{2}", "(x{100}){100}", "(" * 300 + "x" + ")" * 300, "((x{1000}){1000}){1000}"]
-)
-def test_patterns_that_would_take_too_long(text: str) -> None:
-    with pytest.raises(PatternError):
-        TopicPattern(text)
+        pattern = do_at_once(compile_pattern(line["pattern"]))
+        assert {name: do_at_once(pattern.matches(name)) for name in line["names"]} == line["names"]
 
 
 @pytest.mark.parametrize("line", lines("topic_hashes.jsonl.gz"), ids=lambda line: line["name"])

@@ -75,13 +75,14 @@ class ConsumerHeartbeat:
         self._parts, self._replace_classic = parts, replace_classic
 
     def heartbeat(
-        self, context: RequestContext, request: ConsumerGroupHeartbeatRequest
+        self, context: RequestContext, request: ConsumerGroupHeartbeatRequest, pattern_error: KafkaError | None = None
     ) -> Decision[ConsumerGroupHeartbeatResponse, Entry]:
+        """`pattern_error`: why the pattern of the request is invalid. As in Kafka, the member is checked first."""
         changes = Changes()
         try:
             if request.member_epoch in (LEAVES, LEAVES_FOR_A_WHILE):
                 return changes.decide(self._leave(changes, request))
-            return changes.decide(self._beat(changes, context, request))
+            return changes.decide(self._beat(changes, context, request, pattern_error))
         except KafkaError as error:
             return Decision(heartbeat_error(error.code, error.message))
 
@@ -121,7 +122,11 @@ class ConsumerHeartbeat:
     # Joining and staying
 
     def _beat(
-        self, changes: Changes, context: RequestContext, request: ConsumerGroupHeartbeatRequest
+        self,
+        changes: Changes,
+        context: RequestContext,
+        request: ConsumerGroupHeartbeatRequest,
+        pattern_error: KafkaError | None,
     ) -> ConsumerGroupHeartbeatResponse:
         parts = self._parts
         group = self._group(changes, request)
@@ -129,6 +134,8 @@ class ConsumerHeartbeat:
         member_id = request.member_id or uuid_text(parts.entropy.uuid())
         member = self._member(changes, group, member_id, request)
         updated = _updated(member, context, request)
+        if pattern_error is not None and updated.pattern not in group.subscriptions.patterns:
+            raise pattern_error
         if request.member_epoch == JOINS:
             text = "" if request.instance_id is None else f"as {request.instance_id}"
             parts.removal.events.add(

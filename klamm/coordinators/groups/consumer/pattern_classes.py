@@ -1,16 +1,17 @@
-"""Character classes of RE2/J. Those with an unlimited number of characters are cut down to an alphabet."""
+"""Character classes of RE2/J, as functions that test a character."""
 
 from __future__ import annotations
 
 import string
 import unicodedata
-from typing import Final
+from collections.abc import Callable, Iterable
+from functools import lru_cache
+from typing import Final, TypeAlias
 
 from klamm.kproto.errors import KafkaError
 
-NAME_CHARS: Final = frozenset(string.ascii_letters + string.digits + "._-")
-"""The characters of topic names."""
-ASCII: Final = frozenset(map(chr, range(128)))
+CharTest: TypeAlias = Callable[[str], bool]
+
 WORD: Final = frozenset(string.ascii_letters + string.digits + "_")
 _SPACE: Final = frozenset("\t\n\f\r ")
 
@@ -20,7 +21,7 @@ _VISIBLE: Final = frozenset(map(chr, range(33, 127)))
 POSIX: Final = {
     "alnum": _LETTERS | frozenset(string.digits),
     "alpha": _LETTERS,
-    "ascii": ASCII,
+    "ascii": frozenset(map(chr, range(128))),
     "blank": frozenset("\t "),
     "cntrl": frozenset(map(chr, (*range(32), 127))),
     "digit": frozenset(string.digits),
@@ -50,14 +51,14 @@ Ugaritic Unknown Vai Yi
 """The scripts of RE2/J besides Latin and Common."""
 
 
-def unicode_class(name: str, alphabet: frozenset[str]) -> frozenset[str] | None:
-    r"""The characters of `\p{name}` in an alphabet; None if there is no such class."""
+def unicode_class(name: str) -> CharTest | None:
+    r"""The class `\p{name}`; None if there is none."""
     if name == "Any":
-        return alphabet
+        return anything
     if name in _CATEGORIES.split():
-        return frozenset(c for c in alphabet if unicodedata.category(c).startswith(name))
+        return lambda char: unicodedata.category(char).startswith(name)
     if name in ("Latin", "Common", *_SCRIPTS.split()):
-        return frozenset(c for c in alphabet if _script(c) == name)
+        return lambda char: _script(char) == name
     return None
 
 
@@ -66,13 +67,24 @@ def _script(char: str) -> str:
     return unicodedata.name(char, "").partition(" ")[0].title() if char.isalpha() else "Common"
 
 
-def any_case(chars: frozenset[str]) -> frozenset[str]:
-    return frozenset(c for char in chars for c in (char.lower(), char.upper()))
+def anything(char: str) -> bool:
+    return True
 
 
-def literal(char: str, ignores_case: bool) -> frozenset[str]:
-    """One character."""
-    return any_case(frozenset(char)) if ignores_case else frozenset(char)
+def between(low: str, high: str) -> CharTest:
+    return lambda char: low <= char <= high
+
+
+def any_of(parts: Iterable[CharTest]) -> CharTest:
+    """The union. Results are cached, as a repetition tests one character with the same class many times."""
+    return lru_cache(maxsize=128)(lambda char: any(test(char) for test in parts))
+
+
+def changed(test: CharTest, ignores_case: bool, is_negated: bool = False) -> CharTest:
+    """A class with its letters in both cases, and then all other characters."""
+    if ignores_case:
+        return lambda char: is_negated != any(test(c) for c in (char, char.lower(), char.upper()) if len(c) == 1)
+    return (lambda char: not test(char)) if is_negated else test
 
 
 class PatternError(KafkaError):

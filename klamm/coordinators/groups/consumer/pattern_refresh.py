@@ -13,7 +13,7 @@ from klamm.coordinators.groups.consumer.consumer_group import ConsumerGroup
 from klamm.coordinators.groups.consumer.consumer_member import ConsumerMember
 from klamm.coordinators.groups.consumer.pattern_classes import PatternError
 from klamm.coordinators.groups.consumer.subscriptions import ResolvedPattern, Subscriptions
-from klamm.coordinators.groups.consumer.topic_pattern import TopicPattern
+from klamm.coordinators.groups.consumer.topic_pattern import compile_pattern
 from klamm.coordinators.groups.group import Groups
 from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.groups.hidden_topics import HiddenTopics
@@ -24,12 +24,11 @@ from klamm.kproto.errors import KafkaError
 from klamm.log.machine import Decision
 from klamm.request import RequestContext
 from klamm.seams import Clock
+from klamm.steps import MS_PER_TURN, Work
 
 log = logging.getLogger(__name__)
 
 REFRESH_INTERVAL_MIN_MS: Final = 10000
-WORK_PER_STEP: Final = 20000
-NAMES_PER_STEP: Final = 500
 
 
 class PatternChange(Enum):
@@ -53,7 +52,7 @@ class PatternRefresh:
         self._running: set[str] = set()
 
     def change(self, changes: Changes, group: ConsumerGroup, old: ConsumerMember, new: ConsumerMember) -> PatternChange:
-        """What a heartbeat changes. Raises INVALID_REGULAR_EXPRESSION."""
+        """What a heartbeat changes."""
         if old.pattern == new.pattern:
             return PatternChange.NONE
         subscriptions = group.subscriptions
@@ -61,8 +60,6 @@ class PatternRefresh:
             changes.records.append(records.pattern_tombstone(group.group_id, old.pattern))
         if not new.pattern:
             return PatternChange.RESOLVED if old.pattern else PatternChange.UNRESOLVED
-        if new.pattern not in subscriptions.patterns:
-            check_pattern(new.pattern)
         return PatternChange.RESOLVED if new.pattern in subscriptions.resolved else PatternChange.UNRESOLVED
 
     def refresh(
@@ -96,7 +93,7 @@ class PatternRefresh:
 
     def _step(self, context: RequestContext, group_id: str, search: _Search) -> Decision[None, Entry]:
         changes = Changes()
-        if not search.step():
+        if not search.continue_for(self._clock, MS_PER_TURN):
             self._continue(changes, context, group_id, search)
             return changes.decide(None)
         self._running.discard(group_id)
@@ -132,37 +129,33 @@ class _Search:
     def __init__(self, topics: GroupTopics, patterns: Collection[str], started_ms: int) -> None:
         image = topics.image
         self.version, self.started_ms = image.offset, started_ms
-        self._names = iter(list(image.topics.by_name))
-        self._patterns: dict[str, TopicPattern] = {}
         self.found: dict[str, set[str]] = {pattern: set() for pattern in patterns}
-        for pattern in patterns:
-            try:
-                self._patterns[pattern] = TopicPattern(pattern)
-            except PatternError as error:  # from a log of Kafka, which accepts larger ones
-                log.error("subscription %r matches no topic: %s", pattern, error.message)
+        self._work = self._search(list(image.topics.by_name))
 
-    def step(self) -> bool:
+    def continue_for(self, clock: Clock, duration_ms: float) -> bool:
         """Returns whether all names are done."""
-        patterns = self._patterns.items()
-        limit = sum(pattern.work for _, pattern in patterns) + WORK_PER_STEP
-        for _ in range(NAMES_PER_STEP):
-            name = next(self._names, None)
-            if name is None:
-                return True
-            for text, pattern in patterns:
-                if pattern.matches(name):
-                    self.found[text].add(name)
-            if sum(pattern.work for _, pattern in patterns) > limit:
-                break
-        return False
+        end_ms = clock.monotonic_ms() + duration_ms
+        return all(clock.monotonic_ms() < end_ms for _ in self._work)
+
+    def _search(self, names: list[str]) -> Work[None]:
+        for text, found in self.found.items():
+            try:
+                pattern = yield from compile_pattern(text)
+            except PatternError as error:  # from a log of Kafka, which accepts larger ones
+                log.error("subscription %r matches no topic: %s", text, error.message)
+                continue
+            for name in names:
+                if (yield from pattern.matches(name)):
+                    found.add(name)
 
 
-def check_pattern(pattern: str) -> None:
-    """Raises INVALID_REGULAR_EXPRESSION."""
+def pattern_error(pattern: str) -> Work[KafkaError | None]:
+    """INVALID_REGULAR_EXPRESSION, if members cannot subscribe with the pattern."""
     try:
-        TopicPattern(pattern)
+        yield from compile_pattern(pattern)
     except PatternError as error:
-        raise KafkaError(
+        return KafkaError(
             errors.INVALID_REGULAR_EXPRESSION,
             f"SubscribedTopicRegex `{pattern}` is not a valid regular expression: {error.message}.",
-        ) from None
+        )
+    return None

@@ -8,8 +8,9 @@ from __future__ import annotations
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from klamm.coordinators.groups.consumer import pattern_classes as classes
-from klamm.coordinators.groups.consumer.pattern_classes import PatternError
+from klamm.coordinators.groups.consumer.pattern_classes import CharTest, PatternError
 from klamm.kproto import errors
+from klamm.steps import Work
 
 REPEATS_MAX: Final = 1000
 NESTING_MAX: Final = 200
@@ -21,7 +22,7 @@ _ASSERTIONS: Final = {"A": "start", "z": "end", "b": "boundary", "B": "no bounda
 class Chars(NamedTuple):
     """One character of a class."""
 
-    chars: frozenset[str]
+    test: CharTest
 
 
 class Assertion(NamedTuple):
@@ -58,9 +59,23 @@ class _Level(NamedTuple):
     outer_ignores_case: bool
 
 
-def parse(text: str, alphabet: frozenset[str]) -> Node:
-    """The syntax tree of an expression for names with the characters of `alphabet`. Raises PatternError."""
-    return _Parser(text, alphabet).parse()
+class Budget:
+    """Counts the work for one expression, which is done in steps."""
+
+    def __init__(self, size_max: int) -> None:
+        self._left = size_max
+
+    def ends_step(self) -> bool:
+        """Count an element. Raises PatternError if there are too many."""
+        self._left -= 1
+        if self._left < 0:
+            raise _refuse("expression is too large")
+        return not self._left % 64
+
+
+def parse(text: str, size_max: int) -> Work[Node]:
+    """The syntax tree of an expression with at most `size_max` elements. Raises PatternError."""
+    return _Parser(text, Budget(size_max)).parse()
 
 
 def _refuse(reason: str) -> PatternError:
@@ -68,17 +83,25 @@ def _refuse(reason: str) -> PatternError:
 
 
 class _Parser:
-    def __init__(self, text: str, alphabet: frozenset[str]) -> None:
-        self._text, self._at, self._alphabet = text, 0, alphabet
+    def __init__(self, text: str, budget: Budget) -> None:
+        self._text, self._at, self._budget = text, 0, budget
         self._ignores_case = False
         self._names: set[str] = set()
         self._levels = [_Level([], [], False)]
 
-    def parse(self) -> Node:
+    def parse(self) -> Work[Node]:
         after_repeat = False
         while self._at < len(self._text):
-            is_repeat = self._parse_next(after_repeat)
-            after_repeat = is_repeat
+            if self._skip("["):
+                self._add(Chars((yield from self._char_class())))
+                after_repeat = False
+            elif self._skip(r"\Q"):
+                yield from self._quoted()
+                after_repeat = False
+            else:
+                after_repeat = self._parse_next(after_repeat)
+            if self._budget.ends_step():
+                yield
         if len(self._levels) > 1:
             raise _refuse("missing closing )")
         return self._close_level()
@@ -96,8 +119,11 @@ class _Parser:
     def _add(self, node: Node) -> None:
         self._levels[-1].sequence.append(node)
 
+    def _add_literal(self, char: str) -> None:
+        self._add(Chars(classes.changed(char.__eq__, self._ignores_case)))
+
     def _parse_next(self, after_repeat: bool) -> bool:
-        """Parse one element. Returns whether it was a repetition operator."""
+        """Parse one element. Returns whether it was a repetition operator, or a brace: RE2/J repeats neither."""
         start, char = self._at, self._take()
         if char == "(":
             self._open_group()
@@ -120,10 +146,8 @@ class _Parser:
                 raise _refuse("invalid repeat count")
             self._repeat(counts, after_repeat)
             return True
-        elif char == "[":
-            self._add(Chars(self._char_class()))
         elif char == ".":
-            self._add(Chars(self._alphabet))
+            self._add(Chars(classes.anything))
         elif char in "^$":
             # Names have one line, so (?m) changes nothing.
             self._add(Assertion("start" if char == "^" else "end"))
@@ -131,8 +155,8 @@ class _Parser:
             self._at = start
             self._escape()
         else:
-            self._add(Chars(classes.literal(char, self._ignores_case)))
-        return False
+            self._add_literal(char)
+        return char == "{"
 
     def _close_level(self) -> Node:
         level = self._levels[-1]
@@ -199,46 +223,44 @@ class _Parser:
 
     # Characters
 
+    def _quoted(self) -> Work[None]:
+        r"""Parse the text between `\Q` and `\E`."""
+        while self._at < len(self._text) and not self._skip(r"\E"):
+            self._add_literal(self._take())
+            if self._budget.ends_step():
+                yield
+
     def _escape(self) -> None:
-        r"""Parse an escape outside of a class."""
-        if self._skip(r"\Q"):
-            quoted, _, _ = self._text[self._at :].partition(r"\E")
-            self._at += len(quoted)
-            self._skip(r"\E")
-            for char in quoted:
-                self._add(Chars(classes.literal(char, self._ignores_case)))
-            return
+        """Parse an escape outside of a class."""
         kind = self._text[self._at + 1 : self._at + 2]
         if kind in _ASSERTIONS:
             self._at += 2
             self._add(Assertion(_ASSERTIONS[kind]))
-            return
-        found = self._escaped_class()
-        self._add(Chars(classes.literal(self._escaped_char(), self._ignores_case) if found is None else found))
+        elif (found := self._escaped_class()) is not None:
+            self._add(Chars(found))
+        else:
+            self._add_literal(self._escaped_char())
 
-    def _escaped_class(self) -> frozenset[str] | None:
+    def _escaped_class(self) -> CharTest | None:
         r"""Parse `\d`, `\pL`, `\p{Greek}` and the like; None for another escape."""
         kind = self._text[self._at + 1 : self._at + 2]
         if kind and kind in "dswDSW":
             self._at += 2
-            chars = classes.PERL[kind.lower()]
-            return chars if kind.islower() else self._alphabet - chars
-        if kind not in ("p", "P") or self._at + 2 >= len(self._text):
+            return classes.changed(classes.PERL[kind.lower()].__contains__, self._ignores_case, kind.isupper())
+        if kind not in ("p", "P"):
             return None
         self._at += 2
-        name = self._take()
+        name = self._take() if self._at < len(self._text) else ""
         if name == "{":
             end = self._text.find("}", self._at)
             if end < 0:
                 raise _refuse("invalid character class range")
             name, self._at = self._text[self._at : end], end + 1
-        is_negated = (kind == "P") != name.startswith("^")
-        found = classes.unicode_class(name.removeprefix("^"), self._alphabet)
+        found = classes.unicode_class(name.removeprefix("^"))
         if found is None:
             raise _refuse("invalid character class range")
-        if self._ignores_case:
-            found = classes.any_case(found)
-        return self._alphabet - found if is_negated else found
+        ignores_case = self._ignores_case and not name.endswith("Ll")  # RE2/J knows no other case for this class
+        return classes.changed(found, ignores_case, (kind == "P") != name.startswith("^"))
 
     def _escaped_char(self) -> str:
         self._at += 1
@@ -273,20 +295,17 @@ class _Parser:
         self._at = end
         return char
 
-    def _char_class(self) -> frozenset[str]:
+    def _char_class(self) -> Work[CharTest]:
         """Parse a class after its opening bracket."""
         is_negated = self._skip("^")
-        chars: frozenset[str] = frozenset()
-        is_first = True
-        while is_first or not self._text.startswith("]", self._at):
-            is_first = False
-            chars |= self._class_part()
-        self._at += 1
-        if self._ignores_case:
-            chars = classes.any_case(chars)
-        return self._alphabet - chars if is_negated else chars
+        parts = [self._class_part()]
+        while not self._skip("]"):
+            parts.append(self._class_part())
+            if self._budget.ends_step():
+                yield
+        return classes.changed(classes.any_of(parts), False, is_negated)
 
-    def _class_part(self) -> frozenset[str]:
+    def _class_part(self) -> CharTest:
         """A range, a single character or a named class."""
         if self._text.startswith("[:", self._at) and (end := self._text.find(":]", self._at + 2)) >= 0:
             name = self._text[self._at + 2 : end]
@@ -294,7 +313,7 @@ class _Parser:
             if found is None:
                 raise _refuse("invalid character class range")
             self._at = end + 2
-            return self._alphabet - found if name.startswith("^") else found
+            return classes.changed(found.__contains__, self._ignores_case, name.startswith("^"))
         if self._text.startswith("\\", self._at):
             escaped = self._escaped_class()
             if escaped is not None:
@@ -306,7 +325,7 @@ class _Parser:
             high = self._class_char()
         if high < low:
             raise _refuse("invalid character class range")
-        return frozenset(c for c in self._alphabet if low <= c <= high)
+        return classes.changed(classes.between(low, high), self._ignores_case)
 
     def _class_char(self) -> str:
         if self._at >= len(self._text):

@@ -1,4 +1,4 @@
-"""Matches names of topics with a regular expression, in a time that is linear in their length.
+"""Matches names with a regular expression, in a time that is linear in their length, and in short steps.
 
 The expression becomes an automaton whose combined states are found, and remembered, as names need them.
 """
@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from klamm.coordinators.groups.consumer.pattern_classes import NAME_CHARS, WORD, PatternError
+from klamm.coordinators.groups.consumer.pattern_classes import WORD, CharTest
 from klamm.coordinators.groups.consumer.pattern_syntax import (
     Assertion,
+    Budget,
     Chars,
     Choice,
     Node,
@@ -17,54 +18,65 @@ from klamm.coordinators.groups.consumer.pattern_syntax import (
     Sequence,
     parse,
 )
-from klamm.kproto import errors
+from klamm.steps import Pace, Work
 
-STATES_MAX: Final = 2000
-"""RE2/J has a higher limit, but it is not meant to run on an event loop."""
-COMBINED_MAX: Final = 1000
-"""Remembered combined states; with more they are forgotten and found again."""
+SIZE_MAX: Final = 100_000
+"""The elements of an expression, with repetitions written out. A request has at most 32,767 characters for one."""
+_REMEMBERED_MAX: Final = 100_000
+"""The states in all combined states; with more they are forgotten and found again."""
+_FINAL: Final = 0
 _END: Final = ""
 
 
-class _Step(NamedTuple):
-    """A state: go on to `targets` with a character of `chars`, or without one if it is None and `condition` holds."""
+class _State(NamedTuple):
+    """Go on to `targets` with a character that passes `test`, or without one if it is None and `condition` holds."""
 
-    chars: frozenset[str] | None
-    targets: list[int]
+    test: CharTest | None
+    targets: tuple[int, ...]
     condition: str = ""
 
 
+def compile_pattern(text: str, size_max: int = SIZE_MAX) -> Work[TopicPattern]:
+    """Raises PatternError if the expression is invalid, or has more than `size_max` elements."""
+    compiler = _Compiler(Budget(size_max))
+    start = yield from compiler.compile((yield from parse(text, size_max)), _FINAL)
+    return TopicPattern(compiler.states, start)
+
+
 class TopicPattern:
-    """A compiled expression. Raises PatternError if it is invalid."""
+    """A compiled expression."""
 
-    def __init__(self, text: str, alphabet: frozenset[str] = NAME_CHARS) -> None:
-        self._steps: list[_Step] = []
-        self._final = self._new(frozenset())
-        self._start = self._compile(parse(text, alphabet), self._final)
+    def __init__(self, states: list[_State], start: int) -> None:
+        self._states, self._start = states, frozenset((start,))
         self._combined: dict[tuple[frozenset[int], str, str], frozenset[int]] = {}
-        self.work = 0
-        """Grows with the time that matching has taken."""
+        self._remembered = 0
+        self._pace = Pace(256)
 
-    def matches(self, name: str) -> bool:
+    def matches(self, name: str) -> Work[bool]:
         """Whether the expression matches the whole name."""
-        states, before = frozenset((self._start,)), _END
+        states, before = self._start, _END
         for char in (*name, _END):
             # Only the ends of words depend on the character before.
             kind = before if before == _END else "w" if before in WORD else "."
             key = states, kind, char
             found = self._combined.get(key)
             if found is None:
-                if len(self._combined) >= COMBINED_MAX:
-                    self._combined.clear()
-                found = self._combined[key] = self._advance(states, kind, char)
+                found = yield from self._advance(states, kind, char)
+                if self._remembered > _REMEMBERED_MAX:
+                    self._combined, self._remembered = {}, 0
+                self._combined[key] = found
+                self._remembered += len(found) + 10
+                yield
+            elif self._pace.is_over():
+                yield
             if not found:
                 return False
             states, before = found, char
         return True
 
-    def _advance(self, states: frozenset[int], before: str, char: str) -> frozenset[int]:
+    def _advance(self, states: frozenset[int], before: str, char: str) -> Work[frozenset[int]]:
         """The states after `char`; at the end of the name the final state, if it is reached."""
-        was_word, is_word = before == "w", char != _END and char in WORD
+        was_word, is_word = before == "w", char in WORD
         holds = {
             "": True,
             "start": before == _END,
@@ -72,55 +84,63 @@ class TopicPattern:
             "boundary": was_word != is_word,
             "no boundary": was_word == is_word,
         }
-        seen, pending, reached = set(states), list(states), set()
+        seen, pending, reached = set[int](), list(states), set[int]()
         while pending:
             state = pending.pop()
-            step = self._steps[state]
-            if step.chars is None:
-                if holds[step.condition]:
-                    fresh = [target for target in step.targets if target not in seen]
-                    seen.update(fresh)
-                    pending += fresh
-            elif char in step.chars:
-                reached.update(step.targets)
-            elif char == _END and state == self._final:
-                reached.add(state)
-        self.work += len(seen)
-        return frozenset(reached)
+            if state not in seen:
+                seen.add(state)
+                test, targets, condition = self._states[state]
+                if test is None:
+                    if holds[condition]:
+                        pending += targets
+                elif char != _END and test(char):
+                    reached.update(targets)
+            if self._pace.is_over():
+                yield
+        return frozenset(seen & {_FINAL} if char == _END else reached)
 
-    # Compilation: each node is given the state that follows, and returns the one it begins with.
 
-    def _new(self, chars: frozenset[str] | None, *targets: int, condition: str = "") -> int:
-        if len(self._steps) >= STATES_MAX:
-            raise PatternError(errors.INVALID_REGULAR_EXPRESSION, "expression is too large")
-        self._steps.append(_Step(chars, list(targets), condition))
-        return len(self._steps) - 1
+class _Compiler:
+    """Each node is given the state that follows, and returns the one it begins with."""
 
-    def _compile(self, node: Node, following: int) -> int:
+    def __init__(self, budget: Budget) -> None:
+        self.states = [_State(None, ())]
+        self._budget = budget
+
+    def _new(self, test: CharTest | None, *targets: int, condition: str = "") -> int:
+        self.states.append(_State(test, targets, condition))
+        return len(self.states) - 1
+
+    def compile(self, node: Node, following: int) -> Work[int]:
+        if self._budget.ends_step():
+            yield
         match node:
-            case Chars(chars):
-                return self._new(chars, following)
+            case Chars(test):
+                return self._new(test, following)
             case Assertion(kind):
                 return self._new(None, following, condition=kind)
             case Sequence(nodes):
                 for part in reversed(nodes):
-                    following = self._compile(part, following)
+                    following = yield from self.compile(part, following)
                 return following
             case Choice(nodes):
-                return self._new(None, *[self._compile(part, following) for part in nodes])
+                starts = []
+                for part in nodes:
+                    start = yield from self.compile(part, following)
+                    starts.append(start)
+                return self._new(None, *starts)
         assert isinstance(node, Repeat)
-        return self._repeated(node, following)
-
-    def _repeated(self, repeat: Repeat, following: int) -> int:
-        node, least, most = repeat
+        repeated, least, most = node
+        end = following
         if most is None:
-            loop = self._new(None, following)
-            self._steps[loop].targets.append(self._compile(node, loop))
-            following = loop
+            # The last repetition that is needed is also the loop.
+            loop = self._new(None)
+            body = yield from self.compile(repeated, loop)
+            self.states[loop] = _State(None, (end, body))
+            following, least = (body, least - 1) if least else (loop, 0)
         else:
-            end = following
             for _ in range(most - least):
-                following = self._new(None, end, self._compile(node, following))
+                following = self._new(None, end, (yield from self.compile(repeated, following)))
         for _ in range(least):
-            following = self._compile(node, following)
+            following = yield from self.compile(repeated, following)
         return following
