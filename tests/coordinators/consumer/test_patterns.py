@@ -9,7 +9,7 @@ from klamm.coordinators.groups.consumer.topic_pattern import compile_pattern
 from klamm.kproto import errors
 from klamm.steps import Work, do_at_once
 from tests.coordinators.consumer.consumer_lab import Consumer, ConsumerLab
-from tests.coordinators.test_large_groups import bytecodes
+from tests.counting import bytecodes
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import pytest
 
 from klamm.log.partition_log import PartitionLog
 from klamm.server.shares.delivery import RELEASE
-from tests.coordinators.test_large_groups import bytecodes
+from tests.counting import bytecodes
 from tests.server.shares.share_lab import ShareLab, batch, batches, marker, transactional
 
 
