@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.console.errors import ConsoleError
 from klamm.kproto import records
@@ -63,6 +63,18 @@ def batches(data: bytes) -> Iterator[Batch]:
         yield from records.batches(data)
     except CorruptBatch as error:
         raise ConsoleError(500, f"the log is damaged: {error.message}; see `klamm log verify`") from None
+
+
+def with_aborts(fetched: Iterable[Batch], aborted_transactions: Iterable[Any]) -> Iterator[tuple[Batch, bool]]:
+    """The batches of a Fetch response with read_committed, each with whether its transaction is aborted."""
+    later = sorted(aborted_transactions, key=lambda each: -each.first_offset)
+    producers: set[int] = set()
+    for batch in fetched:
+        while later and later[-1].first_offset <= batch.last_offset:
+            producers.add(later.pop().producer_id)
+        if batch.is_control:
+            producers.discard(batch.producer_id)
+        yield batch, batch.is_transactional and batch.producer_id in producers
 
 
 def _checked(batch: Batch, found: Iterable[Record]) -> Iterator[Record]:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from klamm.console.batch_reader import batches, with_aborts
 from klamm.console.errors import ConsoleError, check, from_kafka
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -13,6 +14,7 @@ from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 from klamm.server.cluster_client import ClusterClient
 
 if TYPE_CHECKING:
+    from klamm.kproto.records import Batch
     from klamm.kproto.schema import Message
     from klamm.metadata.image.topics import TopicImage
     from klamm.server.broker import Broker
@@ -20,9 +22,26 @@ if TYPE_CHECKING:
 
 CLIENT_ID: Final = "klamm-console"
 _TIMEOUT_MS: Final = 10_000
+_READ_UNCOMMITTED, _READ_COMMITTED = 0, 1
 
+Mark = dict[str, str]
+"""The field in the row of a record whose transaction is not known to be committed; empty for other records."""
 TopicIndex = tuple[str, int]
 """A topic and one of its partitions."""
+
+
+class Fetched(NamedTuple):
+    """Batches of a partition. `is_stable`: they are before its first open transaction."""
+
+    data: bytes
+    aborted_transactions: Iterable[Any]
+    is_stable: bool
+
+    def batches(self) -> Iterator[tuple[Batch, Mark]]:
+        """Raises ConsoleError."""
+        for batch, is_aborted in with_aborts(batches(self.data), self.aborted_transactions):
+            is_pending = batch.is_transactional and not self.is_stable
+            yield batch, {"transaction": "aborted" if is_aborted else "pending"} if is_aborted or is_pending else {}
 
 
 class Found(NamedTuple):
@@ -91,8 +110,18 @@ class Cluster(ClusterClient):
                 yield
         return found
 
-    def fetch(self, topic: TopicImage, index: int, offset: int, max_bytes: int) -> Work[bytes]:
+    def fetch(self, topic: TopicImage, index: int, offset: int, max_bytes: int) -> Work[Fetched]:
         """Whole batches from the one with `offset` on, at least one; empty at the end."""
+        data = yield from self._fetch(topic, index, offset, max_bytes, _READ_COMMITTED)
+        is_stable = data is None or bool(data.records) or data.high_watermark <= offset
+        if not is_stable:
+            data = yield from self._fetch(topic, index, offset, max_bytes, _READ_UNCOMMITTED)
+        if data is None:
+            return Fetched(b"", (), is_stable)
+        return Fetched(bytes(data.records or b""), data.aborted_transactions or (), is_stable)
+
+    def _fetch(self, topic: TopicImage, index: int, offset: int, max_bytes: int, isolation_level: int) -> Work[Any]:
+        """The partition in the response, if there is one."""
         partition = topic.partitions.get(index)
         if partition is None:
             raise ConsoleError(404, f"topic {topic.name} has no partition {index}")
@@ -100,16 +129,18 @@ class Cluster(ClusterClient):
             partition=index, fetch_offset=offset, partition_max_bytes=max_bytes
         )
         requested = FetchRequest.FetchTopic(topic=topic.name, topic_id=topic.topic_id, partitions=[wanted])
-        request = FetchRequest(max_wait_ms=0, min_bytes=0, max_bytes=max_bytes, topics=[requested])
+        request = FetchRequest(
+            max_wait_ms=0, min_bytes=0, max_bytes=max_bytes, isolation_level=isolation_level, topics=[requested]
+        )
         response = yield from self.ask(partition.leader, request)
         check(response.error_code)
         if not response.responses:
-            return b""
+            return None
         data = response.responses[0].partitions[0]
         if data.error_code == errors.OFFSET_OUT_OF_RANGE:
-            return b""  # retention has deleted it meanwhile
+            return None  # retention has deleted it meanwhile
         check(data.error_code)
-        return bytes(data.records or b"")
+        return data
 
 
 def _offsets_request(named: dict[str, list[int]], timestamp: int) -> ListOffsetsRequest:

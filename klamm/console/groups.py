@@ -170,7 +170,7 @@ class Groups:
                 topic = self._cluster.topic(row["topic"])
                 position = max(row["committed"], row["start"] or 0)
                 try:
-                    data = yield from self._cluster.fetch(topic, row["partition"], position, 1)
+                    data = (yield from self._cluster.fetch(topic, row["partition"], position, 1)).data
                 except ConsoleError:
                     continue
                 batch = next(iter(batches(data)), None)

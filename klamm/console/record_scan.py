@@ -11,7 +11,6 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from klamm.console.batch_reader import batches
 from klamm.console.errors import ConsoleError
 from klamm.console.record_filter import Candidate
 from klamm.console.record_pace import RecordPace
@@ -20,7 +19,7 @@ from klamm.server.cluster_client import EARLIEST, LATEST, MAX_TIMESTAMP
 
 if TYPE_CHECKING:
     from klamm.console.batch_reader import BatchReader
-    from klamm.console.cluster import Cluster
+    from klamm.console.cluster import Cluster, Mark
     from klamm.console.record_filter import Test
     from klamm.console.schemas import Schemas
     from klamm.kproto.records import Batch, Record
@@ -153,20 +152,20 @@ class Scan:
         before = lane.high - lane.low
         offset = max(lane.low, lane.high - lane.span) if newest else lane.low
         end = lane.high if newest else min(lane.low + lane.span, lane.high)
-        matches: deque[Record] = deque(maxlen=limit if newest else None)
+        matches: deque[tuple[Record, Mark]] = deque(maxlen=limit if newest else None)
         first, size, bound = offset, 0, None
         while offset < end and (newest or len(matches) < limit):
-            data = yield from self._cluster.fetch(topic, lane.index, offset, _FETCH_BYTES)
-            size += len(data)
+            fetched = yield from self._cluster.fetch(topic, lane.index, offset, _FETCH_BYTES)
+            size += len(fetched.data)
             following = offset
-            for batch in batches(data):
+            for batch, mark in fetched.batches():
                 if batch.base_offset >= lane.high or (not newest and len(matches) >= limit):
                     break
                 following = batch.next_offset
                 if newest and bound is None:
                     first = min(max(lane.low, batch.base_offset), first)
                 if not batch.is_control:
-                    edge = yield from self._search(lane, batch, matches)
+                    edge = yield from self._search(lane, batch, mark, matches)
                     bound = edge if bound is None or not newest else bound
             if following <= offset:
                 break
@@ -184,7 +183,7 @@ class Scan:
         elif size < _FETCH_BYTES:
             lane.span = min(lane.span * 2, _SPAN_MAX)
 
-    def _search(self, lane: _Lane, batch: Batch, matches: deque[Record]) -> Work[int | None]:
+    def _search(self, lane: _Lane, batch: Batch, mark: Mark, matches: deque[tuple[Record, Mark]]) -> Work[int | None]:
         """Add the matching records of a batch. Returns the timestamp behind which the others of the partition are."""
         test, topic, low, high = self._query.test, self._query.topic, lane.low, lane.high
         most = _ALL if self._query.newest else self._query.limit
@@ -200,14 +199,14 @@ class Scan:
             if first is None:
                 first = last
             if test is None:
-                matches.append(record)
+                matches.append((record, mark))
             else:
                 try:
                     is_match = test(Candidate(topic, lane.index, record, self._schemas))
                 except UnknownSchemaError as error:
                     is_match = yield from self._test_again(test, lane.index, record, error)
                 if is_match:
-                    matches.append(record)
+                    matches.append((record, mark))
             if len(matches) >= most:
                 break
         return first if self._query.newest else last
@@ -221,10 +220,10 @@ class Scan:
             except UnknownSchemaError as another:
                 error = another
 
-    def _add(self, index: int, matches: Iterable[Record]) -> Work[None]:
+    def _add(self, index: int, matches: Iterable[tuple[Record, Mark]]) -> Work[None]:
         """Make rows of records, and keep them until no other can precede them."""
         pace = RecordPace()
-        for record in matches:
+        for record, mark in matches:
             if pace.is_over(record):
                 yield
             while True:
@@ -233,7 +232,7 @@ class Scan:
                     break
                 except UnknownSchemaError as error:
                     yield from self._schemas.prepare(error)
-            entry = self._sign * record.timestamp, self._sign * record.offset, index, row
+            entry = self._sign * record.timestamp, self._sign * record.offset, index, row | mark
             heapq.heappush(self._pending, entry)
         if len(self._pending) > 4 * self._query.limit:
             self._pending = heapq.nsmallest(self._left, self._pending)
@@ -252,16 +251,16 @@ class Scan:
             yield
 
 
-def read_record(cluster: Cluster, reader: BatchReader, name: str, index: int, offset: int) -> Work[Record]:
+def read_record(cluster: Cluster, reader: BatchReader, name: str, index: int, offset: int) -> Work[tuple[Record, Mark]]:
     """One record. Raises ConsoleError."""
     topic = cluster.topic(name)
-    data = yield from cluster.fetch(topic, index, offset, 1)
-    for batch in batches(data):
+    fetched = yield from cluster.fetch(topic, index, offset, 1)
+    for batch, mark in fetched.batches():
         found = yield from reader.records(batch)
         pace = RecordPace()
         for record in found:
             if record.offset == offset:
-                return record
+                return record, mark
             if pace.is_over(record):
                 yield
     raise ConsoleError(404, f"{name}-{index} has no record at offset {offset}")

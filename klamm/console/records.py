@@ -102,12 +102,13 @@ class Records:
     def one(self, parameters: Parameters) -> Work[Json]:
         """A whole record, with the bytes of its parts in base64."""
         topic, index = parameters.text("topic"), parameters.number("partition")
-        record = yield from read_record(self._cluster, self._reader, topic, index, parameters.number("offset"))
+        record, mark = yield from read_record(self._cluster, self._reader, topic, index, parameters.number("offset"))
         for data in (record.key, record.value):
             yield from shown_when_loaded(data, self._schemas)
         row = row_of(topic, index, record, self._schemas, is_whole=True)
         return {
             **row,
+            **mark,
             "raw": {
                 "key": _base64(record.key),
                 "value": _base64(record.value),

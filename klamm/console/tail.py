@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from klamm.console.batch_reader import batches
 from klamm.console.errors import ConsoleError
 from klamm.console.record_filter import Candidate
 from klamm.console.record_pace import RecordPace
@@ -105,11 +104,11 @@ class Tail:
         offset = start
         while offset < end:
             try:
-                data = yield from self._cluster.fetch(self._cluster.topic(key[0]), key[1], offset, _FETCH_BYTES)
+                fetched = yield from self._cluster.fetch(self._cluster.topic(key[0]), key[1], offset, _FETCH_BYTES)
             except ConsoleError:
                 return rows  # the topic is deleted, or its leader has changed
             following = offset
-            for batch in batches(data):
+            for batch, mark in fetched.batches():
                 following = batch.next_offset
                 if batch.is_control:
                     continue
@@ -124,7 +123,7 @@ class Tail:
                     if start <= record.offset < end:
                         row = yield from self._row(key, record)
                         if row is not None:
-                            rows.append(row if client is None else {**row, "client": client})
+                            rows.append(row | mark | ({} if client is None else {"client": client}))
             if following <= offset:
                 break
             offset = following

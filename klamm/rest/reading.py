@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from math import isfinite
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from klamm.console.batch_reader import with_aborts
 from klamm.console.record_pace import RecordPace
 from klamm.http.message import Response
 from klamm.kproto import errors, records
@@ -208,16 +209,9 @@ class _Stream:
         index = data.partition_index
         start = self._positions[index]
         end = None if self._ends is None else self._ends[index]
-        aborted = sorted(data.aborted_transactions or (), key=lambda each: each.first_offset)
-        skipped: set[int] = set()
-        for batch in records.batches(bytes(data.records)):
-            while aborted and aborted[0].first_offset <= batch.last_offset:
-                skipped.add(aborted.pop(0).producer_id)
+        for batch, is_aborted in with_aborts(records.batches(bytes(data.records)), data.aborted_transactions or ()):
             self._positions[index] = max(batch.next_offset, start)
-            if batch.is_control:
-                skipped.discard(batch.producer_id)
-                continue
-            if batch.is_transactional and batch.producer_id in skipped:
+            if batch.is_control or is_aborted:
                 continue
             lines: list[str] = []
             pace = RecordPace()

@@ -38,8 +38,8 @@ BINARY = {"content-type": "application/vnd.kafka.binary.v2+json"}
 
 
 @pytest_asyncio.fixture
-async def served() -> AsyncIterator[ServedNode]:
-    async with served_node("--rest", "0") as node:
+async def served(request: pytest.FixtureRequest) -> AsyncIterator[ServedNode]:
+    async with served_node("--rest", "0", *getattr(request, "param", ())) as node:
         await node.create("orders", 2)
         yield node
 
@@ -435,6 +435,7 @@ class TestReading:
         rows = [read_json(line) for line in response.body.splitlines()]
         assert [row["value"] for row in rows] == ["NaN", '{"a":-Infinity}', "Infinity", ["Infinity"]]
 
+    @pytest.mark.parametrize("served", [("--console", "0")], indirect=True)
     async def test_only_committed_records(self, served: ServedNode) -> None:
         async def append(sequence: int, value: bytes) -> None:
             batch = build_batch(
@@ -466,7 +467,14 @@ class TestReading:
         await append(0, b'"committed"')
         producer = await end(True)
         await append(0, b'"open"')
+        await served.produce("orders", b'"plain"')
         assert [row["value"] for row in await read(served)] == ["committed"]
+        for start, step in (("oldest", 1), ("newest", -1)):
+            response = await served.http("GET", f"/api/records?topic=orders&start={start}", service="console")
+            marks = [row.get("transaction") for row in json.loads(response.body)["records"]]
+            assert marks[::step] == ["aborted", None, "pending", None], "the console shows all, and marks them"
+        response = await served.http("GET", "/api/record?topic=orders&partition=0&offset=0", service="console")
+        assert json.loads(response.body)["transaction"] == "aborted"
 
     async def test_an_error_does_not_look_like_the_end(
         self, served: ServedNode, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture

@@ -51,7 +51,7 @@ function Row({ row }) {
       <td class="name"><${Link} to=${to}>${row.topic}-${row.partition} @${row.offset}<//></td>
       <td class="name from">${row.client && html`from <b>${row.client}</b>`}</td>
       <td class="data"><${Part} part=${row.key} /></td>
-      <td class="data"><${Part} part=${row.value} /></td>
+      <td class="data"><${Part} part=${row.value} />${row.transaction && html`<span class="tag bad">${row.transaction}</span>`}</td>
     </tr>`;
   }
   if (row.type === "more") {

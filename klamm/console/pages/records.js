@@ -96,6 +96,7 @@ function Row({ row, selected, open, topic }) {
       <td class="number"><button class="plain" aria-expanded=${isOpen}>${number(row.offset)}</button></td>
       <td class="data"><${Part} part=${row.key} /></td>
       <td class="data"><${Part} part=${row.value} />
+        ${row.transaction && html`<span class="tag bad">${row.transaction}</span>`}
         ${row.headers.length > 0 && html`<span class="headers">${row.headers.map(([key, value]) => html`<span><b>${key}</b> ${value}</span>`)}</span>`}
       </td>
     </tr>
