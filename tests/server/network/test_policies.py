@@ -40,6 +40,7 @@ from klamm.server.node import Node
 from klamm.server.quotas.quota import Quota
 from klamm.server.quotas.throttle import Usage
 from klamm.server.security.permissions import Operation, Resource, ResourceType
+from tests.server.handlers.test_acls import FILTER, RULE
 from tests.server.network.test_error_responses import codes
 from tests.server.network.test_every_version import sample
 
@@ -155,6 +156,46 @@ class TestAuthorization:
         assert results(await self.client.ask(produce("open", "secret"), 9)) == {"open": 0, "secret": 29}
         assert log_ends(self.client) == {"open": 2, "secret": 0}
 
+    async def test_small_requests_by_topic_id_are_checked_each_time(self) -> None:
+        self.refuse((Operation.WRITE, "secret"))
+        ids = {name: topic.topic_id for name, topic in self.client.node.broker.metadata.image.topics.by_name.items()}
+        for name, code in 2 * [("open", 0), ("secret", 29), ("unknown", errors.UNKNOWN_TOPIC_ID)]:
+            request = produce("")
+            request.topic_data[0].topic_id = ids.get(name, b"?" * 16)
+            assert results(await self.client.ask(request, 13)) == {"": code}
+        assert log_ends(self.client) == {"open": 2, "secret": 0}
+
+    @pytest.mark.parametrize(
+        ("key", "needed"),
+        [
+            (apis.DELETE_RECORDS, Operation.DELETE), (apis.DELETE_GROUPS, Operation.DELETE),
+            (apis.CREATE_PARTITIONS, Operation.ALTER), (apis.CREATE_ACLS, Operation.ALTER),
+            (apis.DELETE_ACLS, Operation.ALTER), (apis.ALTER_USER_SCRAM_CREDENTIALS, Operation.ALTER),
+            (apis.ALTER_PARTITION_REASSIGNMENTS, Operation.ALTER), (apis.ELECT_LEADERS, Operation.ALTER),
+            (apis.UPDATE_FEATURES, Operation.ALTER), (apis.UNREGISTER_BROKER, Operation.ALTER),
+            (apis.ALTER_REPLICA_LOG_DIRS, Operation.ALTER), (apis.ALTER_CLIENT_QUOTAS, Operation.ALTER_CONFIGS),
+            (apis.ALTER_CONFIGS, Operation.ALTER_CONFIGS), (apis.INCREMENTAL_ALTER_CONFIGS, Operation.ALTER_CONFIGS),
+        ],
+    )  # fmt: skip
+    async def test_a_change_needs_its_own_operation(self, key: int, needed: Operation) -> None:
+        """No other one suffices, and no other one is needed."""
+        version = APIS[key].high
+        request = sample(find_route(key, apis.BROKER).request, version)
+        if key == apis.CREATE_ACLS:
+            request.creations = [request.AclCreation(**RULE)]
+        elif key == apis.DELETE_ACLS:
+            request.filters = [request.DeleteAclsFilter(**FILTER)]
+        for refused, is_denied in (({needed}, True), (set(Operation) - {needed}, False)):
+            self.refuse(*((operation, None) for operation in refused))
+            assert bool(set(codes(await self.client.ask(request, version))) & DENIED) is is_denied
+
+    async def test_the_creator_of_a_topic_sees_its_settings_only_with_permission(self) -> None:
+        self.refuse((Operation.DESCRIBE_CONFIGS, "a"))
+        rows = [CreateTopicsRequest.CreatableTopic(name=name, num_partitions=1, replication_factor=1) for name in "ab"]
+        response = await self.client.ask(CreateTopicsRequest(topics=rows, timeout_ms=1000), 7)
+        shown = {row.name: (row.topic_config_error_code, bool(row.configs)) for row in response.topics}
+        assert shown == {"a": (29, False), "b": (0, True)}
+
     async def test_refused_acks_0_closes_the_connection(self) -> None:
         self.refuse((Operation.WRITE, "secret"))
         await self.client.send(produce("secret", acks=0), 9)
@@ -198,12 +239,17 @@ class TestAuthorization:
         self.refuse((Operation.DESCRIBE, None))
         assert await listed(everything) == {}
         assert await listed(named) == {"open": 29, "secret": 29}
+        named.topics.pop()
+        assert await listed(named) == {"open": 29}, "an empty rest of the request does not mean all topics"
 
     async def test_topics_are_created_only_with_permission(self) -> None:
         self.refuse((Operation.CREATE, "new"), (Operation.CREATE, "kafka-cluster"))
         topics = [MetadataRequest.MetadataRequestTopic(name=name) for name in ("open", "new", "other")]
         response = await self.client.ask(MetadataRequest(topics=topics), 9)
         assert {row.name: row.error_code for row in response.topics} == {"open": 0, "new": 29, "other": 0}
+        self.refuse((Operation.CREATE, None))
+        response = await self.client.ask(MetadataRequest(topics=topics[:1]), 9)
+        assert [row.error_code for row in response.topics] == [0], "it exists already"
         row = CreateTopicsRequest.CreatableTopic
         rows = [row(name=name, num_partitions=1, replication_factor=1, assignments=[], configs=[]) for name in "ab"]
         rules = self.refuse((Operation.CREATE, "a"), (Operation.CREATE, "kafka-cluster"))
@@ -285,6 +331,10 @@ class TestAuthorization:
         operations = everything.cluster_authorized_operations - (1 << Operation.ALTER)
         assert response.cluster_authorized_operations == operations
         assert (await self.client.ask(MetadataRequest(topics=None), 9)).cluster_authorized_operations == -(2**31)
+        metadata.topics = [MetadataRequest.MetadataRequestTopic(name="secret")]
+        metadata.include_cluster_authorized_operations = False
+        (secret,) = (await self.client.ask(metadata, 9)).topics
+        assert secret.topic_authorized_operations == before["secret"] - (1 << Operation.WRITE)
         self.refuse((Operation.DESCRIBE, "kafka-cluster"))
         cluster = DescribeClusterRequest(include_cluster_authorized_operations=True)
         assert (await self.client.ask(cluster, 1)).cluster_authorized_operations == 0
@@ -292,6 +342,8 @@ class TestAuthorization:
     async def test_write_access_to_any_topic_suffices_for_a_producer_id(self) -> None:
         request = InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=1, producer_id=-1)
         self.refuse((Operation.IDEMPOTENT_WRITE, None))
+        assert (await self.client.ask(request, 3)).error_code == 0
+        self.refuse((Operation.IDEMPOTENT_WRITE, None), (Operation.WRITE, "kafka-cluster"))
         assert (await self.client.ask(request, 3)).error_code == 0
         self.refuse((Operation.IDEMPOTENT_WRITE, None), (Operation.WRITE, None))
         assert (await self.client.ask(request, 3)).error_code == errors.CLUSTER_AUTHORIZATION_FAILED

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
+import random
+
 import pytest
 
 from klamm.kproto.metadata_records import AccessControlEntryRecord
@@ -142,3 +145,52 @@ def test_changed_rules_are_applied_one_by_one() -> None:
         assert len(changed) <= 4
     current = {}
     assert is_allowed("t1")
+
+
+def test_decisions_follow_each_change_of_the_rules() -> None:
+    """One authorizer, whose caches are warm, against Kafka's documented rules applied to all ACLs each time."""
+    chance, current = random.Random(1), {}
+    kinds, names = (ResourceType.TOPIC, ResourceType.GROUP), ("a", "ab", "abc", "b")
+    authorizer = StandardAuthorizer(lambda: current, ())
+
+    def is_allowed(user, operation, kind, name):
+        about = [
+            rule.permission_type
+            for rule in current.values()
+            if (rule.resource_type, rule.principal in (user, "User:*"), rule.operation in (operation, ALL))
+            == (kind, True, True)
+            if (
+                rule.resource_name in (name, "*")
+                if rule.pattern_type == LITERAL
+                else name.startswith(rule.resource_name)
+            )
+        ]
+        return ALLOW in about and DENY not in about
+
+    for step in range(400):
+        current = dict(current)
+        if len(current) > chance.randrange(7):
+            del current[chance.choice(list(current))]
+        else:
+            name = chance.choice((*names, "*"))
+            current[step] = acl(
+                name, chance.choice((Operation.READ, Operation.WRITE, ALL)), chance.choice((ALLOW, ALLOW, DENY)),
+                pattern=LITERAL if name == "*" else chance.choice((LITERAL, PREFIXED)),
+                principal=chance.choice((ALICE, "User:bob", "User:*")), type=chance.choice(kinds),
+            )  # fmt: skip
+        for user, kind in itertools.product((ALICE, "User:bob"), kinds):
+            context = RequestContext(0, 0, None, HOST, "PLAINTEXT", 1, user)
+            refused = authorizer.refused(context, Operation.WRITE, [Resource(kind, name) for name in names])
+            assert [each.name for each in refused] == [
+                n for n in names if not is_allowed(user, Operation.WRITE, kind, n)
+            ]
+            possible = [name + rest for name in ("", *names) for rest in ("", "?") if name + rest]
+            expected = any(is_allowed(user, Operation.WRITE, kind, name) for name in possible)
+            assert authorizer.is_allowed_on_any(context, Operation.WRITE, kind) is expected, (step, current)
+
+
+def test_without_rules_the_default_also_counts_for_any_resource() -> None:
+    context = RequestContext(0, 0, None, HOST, "PLAINTEXT", 1, ALICE)
+    for default in (False, True):
+        authorizer = StandardAuthorizer(dict, (), allows_without_rules=default)
+        assert authorizer.is_allowed_on_any(context, Operation.WRITE, ResourceType.TOPIC) is default
