@@ -15,8 +15,8 @@ PLUGIN_KEYS: Final = {
     "java.security.auth.login.config": "",
     "super.users": "",
     "allow.everyone.if.no.acl.found": "",
-    "metrics.jmx.include": "has no effect: klamm exports no metrics",
-    "metrics.jmx.exclude": "has no effect: klamm exports no metrics",
+    "metrics.jmx.include": "has no effect: klamm has no JMX; --metrics serves Prometheus",
+    "metrics.jmx.exclude": "has no effect: klamm has no JMX; --metrics serves Prometheus",
 }
 
 # Settings of third-party plugins and servers.

@@ -25,13 +25,11 @@ klamm has the settings of Kafka, with the same names. This page lists their effe
 
 - **Effective** settings work as in Kafka. *Live* ones can also be changed while the node runs, with
   `kafka-configs.sh --alter` or an admin client. All others are read when the node starts.
-- **Refused**: klamm does not start with such a setting, because it requires protection that is not available. This
-  includes every listener with a security protocol other than PLAINTEXT.
+- **Refused**: klamm does not start with such a setting, because it requires protection that is not available.
 - **No effect**: the setting is accepted and shown by DescribeConfigs. If its value is not the default, klamm logs a
   warning at the start and after each change.
 
-**Quotas of users and clients are stored, but not enforced.** `kafka-configs.sh` can set and list them, but klamm does
-not throttle clients. Only `connection_creation_rate`, the quota of addresses, has an effect.
+[security.md](security.md) describes TLS, SASL, ACLs and quotas.
 
 Kafka requires `process.roles`. Without it klamm starts a single node as broker and controller, with all settings that
 such a node needs.

@@ -18,4 +18,3 @@ def test_the_page_has_every_setting() -> None:
     text = page()
     kinds: tuple[defs.Kind, ...] = ("broker", "topic", "group", "client-metrics", "broker-quota", "user-quota")
     assert [name for kind in kinds for name in defs.definitions(kind) if f"`{name}`" not in text] == []
-    assert "Quotas of users and clients are stored, but not enforced" in text

@@ -18,6 +18,6 @@ QUOTA_DOCS: Final[dict[str, str]] = {
     "producer_byte_rate": "Maximum bytes per second that producers send to a broker.",
     "replica.alter.log.dirs.io.max.bytes.per.second": "Maximum bytes per second for moves between log directories.",
     "request_percentage": (
-        "Maximum share of the time of a thread for requests, in percent. With several threads it can exceed 100."
+        "Maximum share of the time for requests, in percent. In klamm, 100 is all the time of the event loop."
     ),
 }

@@ -20,7 +20,7 @@ _SHARE_GROUPS: Final = "server/config/test_share_group_effects.py"
 _SHARE_STATE: Final = "coordinators/test_share_state.py"
 _TRANSACTIONS: Final = "coordinators/test_transaction_upkeep.py"
 
-_NO_METRICS: Final = "klamm exports no metrics"
+_NO_METRICS: Final = "klamm has no JMX and no metrics reporters; --metrics serves Prometheus"
 _NO_THREADS: Final = "requests are handled on one event loop, without a pool of threads"
 _NO_PURGATORY: Final = "completed requests are removed from memory at once"
 
