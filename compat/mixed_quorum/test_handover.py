@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,19 +14,23 @@ from compat.cluster import HERE
 from compat.controller_files import write_own_settings
 from compat.java.tools import Cli, Tools, has_caught_up
 from compat.kafka_cluster import HEAP, JVM_OPTIONS, KafkaNode
+from compat.kafka_jars import ROOT
 from compat.targets import KlammTarget
 from compat.waiting import wait_until
+from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 
 pytestmark = pytest.mark.needs("java", "javac", "mvn")
 
 _WITHIN_S = 60.0
 _QUORUM, _MOVE = "kafka-metadata-quorum", "kafka-reassign-partitions"
 _RECORDS = 500
+_AUTHORIZER = {"allow.everyone.if.no.acl.found": "true"}
+_PAGE = (ROOT / "docs" / "handover.md").read_text()
 
 
 @pytest.fixture
 def klamm() -> Iterator[KlammTarget]:
-    with KlammTarget() as target:
+    with KlammTarget({"log.retention.ms": "-1", "authorizer.class.name": STANDARD_AUTHORIZER, **_AUTHORIZER}) as target:
         yield target
 
 
@@ -35,19 +40,28 @@ def test_a_kafka_node_takes_over(klamm: KlammTarget, tools: Tools, tmp_path: Pat
     old.produce("orders", _RECORDS)
     assert consume(old) == _RECORDS
     old.produce("orders", _RECORDS)
+    old.create_topic("closed", 1)
+    old.ok("kafka-acls", "--add", "--deny-principal", "User:*", "--operation", "Write", "--topic", "closed")
+    old.ok("kafka-acls", "--add", "--allow-principal", "User:*", "--operation", "All", "--topic", "closed")
+    old.ok("kafka-configs", "--alter", "--broker", 1, "--add-config", "message.max.bytes=2000000")
     status = old.ok(_QUORUM, "describe", "--status").out
     (voter,) = json.loads(re.findall(r"CurrentVoters:\s*(.*)", status)[0])
     kafka = KafkaNode(2, "broker,controller", tmp_path / "kafka", HEAP, JVM_OPTIONS, HERE)
     kafka.cluster_id = re.findall(r"ClusterId:\s*(\S+)", status)[0]
     controller = voter["endpoints"][0].rpartition("/")[2]
+    listed = filtered("kafka-configs.sh", old.ok("kafka-configs", "--describe", "--all", "--broker", 1).out)
     kafka.set({
+        **dict(line.split("=", 1) for line in listed),
+        **_AUTHORIZER,
         "controller.quorum.bootstrap.servers": f"{controller},{kafka.quorum_address}",
         "offsets.topic.num.partitions": str(partitions(old, "__consumer_offsets")),
     })  # fmt: skip
     kafka.start()
     try:
         new = Cli(tools, kafka.bootstrap)
+        assert filtered("kafka-topics.sh", old.ok("kafka-topics", "--describe").out)
         move(old, tmp_path)
+        wait_until(lambda: not filtered("kafka-topics.sh", new.ok("kafka-topics", "--describe").out))
         settings = write_own_settings(kafka, tmp_path / "joiner.properties")
         wait_until(lambda: has_caught_up(new.run, 2), timeout_s=_WITHIN_S)
         new.ok(_QUORUM, "--command-config", settings, "add-controller")
@@ -59,6 +73,11 @@ def test_a_kafka_node_takes_over(klamm: KlammTarget, tools: Tools, tmp_path: Pat
         )
         klamm.stop()
         new.ok("kafka-cluster", "unregister", "--id", 1)
+        new.ok("kafka-cluster", "unregister-controller", "--id", 1)
+        in_effect = new.ok("kafka-configs", "--describe", "--all", "--topic", "closed").out
+        assert " retention.ms=-1 " in in_effect and " max.message.bytes=2000000 " in in_effect
+        refused = new.run("kafka-verifiable-producer", "--topic", "closed", "--max-messages", 1).out
+        assert "TopicAuthorizationException" in refused
         assert consume(new) == _RECORDS, "the group continues where it was"
         new.produce("orders", 10)
         ends = [int(line.rpartition(":")[2]) for line in new.ok("kafka-get-offsets", "--topic", "orders").lines]
@@ -67,6 +86,12 @@ def test_a_kafka_node_takes_over(klamm: KlammTarget, tools: Tools, tmp_path: Pat
         assert new.node_id() == 2, "klamm is not known any more"
     finally:
         kafka.kill()
+
+
+def filtered(tool: str, output: str) -> list[str]:
+    """The output of a tool, through the pipe that follows it in the page."""
+    (pipe,) = re.findall(rf"{tool} [^|\n]*--describe[^|\n]*\|(.*?)(?: > server.properties)?\n\n", _PAGE, re.DOTALL)
+    return subprocess.run(["sh", "-c", pipe], input=output, capture_output=True, text=True).stdout.splitlines()
 
 
 def partitions(cli: Cli, topic: str) -> int:
