@@ -44,9 +44,10 @@ class KlammAsKafka(KlammTarget):
     """klamm with Kafka's own defaults."""
 
     checkout = kafka_jars.ROOT
+    options: Sequence[str] = ()
 
     def _command(self) -> Sequence[str]:
-        return [*super()._command(), "--profile", "kafka"]
+        return [*super()._command(), "--profile", "kafka", *self.options]
 
     def _spawn(self, command: Sequence[str], log: IO[bytes]) -> subprocess.Popen[bytes]:
         # Python finds the package in the working directory first.
@@ -66,6 +67,8 @@ class Place:
         self.jars = kafka_jars.KAFKA
         self.klamm = kafka_jars.ROOT
         """The checkout from which klamm runs."""
+        self.options: Sequence[str] = ()
+        """Of `klamm start`."""
         self._lives = 0
 
     @property
@@ -94,7 +97,7 @@ class Place:
             broker.properties["log.dirs"] = str(self.data_dir)
         else:
             broker = KlammAsKafka({**common, "process.roles": "broker,controller"}, directory=self._life(kind))
-            broker.checkout = self.klamm
+            broker.checkout, broker.options = self.klamm, self.options
         broker.port = self.ports[0]
         broker.data_dir = self.data_dir
         broker.start()

@@ -48,8 +48,12 @@ def record(name: str, place: Place, kind: str) -> Path:
         broker.stop()
     finally:
         broker.kill()
+    return pack(place, reading, RECORDED / f"{name}.tar.xz")
+
+
+def pack(place: Place, reading: Reading, path: Path) -> Path:
     (place.directory / _READING).write_text(json.dumps(reading, indent=0))
-    path = RECORDED / f"{name}.tar.xz"
+    path.parent.mkdir(exist_ok=True)
     with tarfile.open(path, "w:xz") as archive:
         for part in (place.data_dir, place.directory / _READING):
             archive.add(part, part.name)

@@ -11,6 +11,8 @@ from compat.shared_directory.brokers import Place
 from compat.shared_directory.maker import GROUPS, Maker
 from compat.shared_directory.reading import differences, read_all
 from compat.shared_directory.recorded import RECORDED, lasting, unpack
+from compat.shared_directory.recorded_state import STATES, read, running
+from compat.waiting import wait_until
 
 
 @pytest.mark.parametrize("name", sorted(file.name.partition(".tar")[0] for file in RECORDED.glob("*.tar.xz")))
@@ -33,3 +35,16 @@ def test_recorded_directory(name: str, tmp_path: Path) -> None:
         broker.stop()
     finally:
         broker.kill()
+
+
+@pytest.mark.parametrize("name", sorted(file.name.partition(".tar")[0] for file in STATES.glob("*.tar.xz")))
+def test_recorded_state(name: str, tmp_path: Path) -> None:
+    place = Place(tmp_path)
+    recorded = unpack(f"state/{name}", place)
+    assert all(recorded.values())
+    for _ in range(2):
+        with running(place) as broker:
+            # Coordinators load their partitions after the start.
+            wait_until(
+                lambda: not differences(recorded, read(broker)), lambda: "\n".join(differences(recorded, read(broker)))
+            )
