@@ -107,3 +107,56 @@ def test_coordinators_verify_too_and_old_ones_are_forgotten(state: ProducerState
 
 def test_a_log_of_its_own_verifies_nothing() -> None:
     assert take(ProducerState(), 0) is None
+
+
+def test_a_producer_without_batches_in_its_epoch_begins_at_sequence_0(state: ProducerState) -> None:
+    """In transaction version 2 each transaction has a new epoch, so a higher first sequence means a lost batch."""
+
+    def begin(epoch: int, sequence: int) -> None:
+        state.verifications.clear()
+        state.begin_verification(PRODUCER, epoch, sequence, 0, begins_at_zero=True).verified_epoch = epoch
+
+    for epoch in (0, 1):
+        begin(epoch, 3)
+        assert code_of(lambda epoch=epoch: take(state, 9, 3, epoch)) == errors.OUT_OF_ORDER_SEQUENCE_NUMBER
+        begin(epoch, 0)
+        assert take(state, 2 * epoch, 0, epoch) is None
+        state.append_marker(PRODUCER, epoch + 1, 0, 2 * epoch + 1, 0, False)
+    assert code_of(lambda: take(state, 9, 1, epoch=1)) == errors.INVALID_PRODUCER_EPOCH
+
+
+def test_the_older_protocol_continues_with_any_sequence_after_retention(state: ProducerState) -> None:
+    verified(state, sequence=3)
+    assert take(state, 0, sequence=3) is None
+
+
+@pytest.mark.parametrize(("marker_epoch", "is_kept"), [(1, True), (2, False)])
+def test_a_marker_keeps_the_verification_of_the_next_transaction(state: ProducerState, marker_epoch, is_kept) -> None:
+    state.begin_verification(PRODUCER, 1, 0, 0, begins_at_zero=True)
+    state.append_marker(PRODUCER, marker_epoch, 0, 0, 0, False)
+    assert (PRODUCER in state.verifications) is is_kept
+
+
+def test_batches_outside_of_transactions_need_no_verification_and_no_open_one(state: ProducerState) -> None:
+    assert state.check(PRODUCER, 0, 0, 0, False) is None
+    verified(state)
+    take(state, 0)
+    assert code_of(lambda: state.check_epoch(PRODUCER, 0, False)) == errors.INVALID_TXN_STATE
+
+
+def test_a_marker_can_be_repeated(state: ProducerState) -> None:
+    verified(state)
+    take(state, 0)
+    state.append_marker(PRODUCER, 1, 0, 1, 0, False)
+    state.check_marker(PRODUCER, 1, 0, transaction_version=2)
+    verified(state, epoch=1)
+    take(state, 2, epoch=1)
+    assert code_of(lambda: state.check_marker(PRODUCER, 1, 0, transaction_version=2)) == errors.INVALID_PRODUCER_EPOCH
+
+
+def test_a_new_epoch_has_no_duplicates_of_the_old_one() -> None:
+    state = ProducerState()
+    take(state, 0, sequence=0)
+    take(state, 1, sequence=1)
+    assert [take(state, 2, 0, epoch=1), take(state, 3, 1, epoch=1)] == [None, None]
+    assert take(state, 4, 0, epoch=1).last_offset == 2

@@ -112,7 +112,7 @@ def main():
     parser = argparse.ArgumentParser(prog="python -m tests.mutants", description=__doc__)
     parser.add_argument("subject", choices=SUBJECTS)
     parser.add_argument("--only", type=Path, metavar="FILE", help="the mutants that an earlier output in FILE names")
-    parser.add_argument("--seconds", type=float, default=3, help="the time for the tests of one mutant (default: 3)")
+    parser.add_argument("--seconds", type=float, default=8, help="the time for the tests of one mutant (default: 8)")
     parser.add_argument("--jobs", type=int, default=2, help="mutants at a time (default: 2)")
     options = parser.parse_args()
     subject, file = SUBJECTS[options.subject], HERE / f"{options.subject}.toml"
