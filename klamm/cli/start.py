@@ -7,13 +7,13 @@ import asyncio
 import contextlib
 import errno
 import gc
+import logging
 import os
 import signal
 import sys
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from klamm.cli.descriptors import raise_descriptor_limit
 from klamm.cli.node_process import LEAVE
 from klamm.cli.optional_services import OptionalServices, add_service_arguments
 from klamm.cli.parent_pipe import OPTION, STANDARD_INPUT, call_when_closed, check_standard_input
@@ -23,6 +23,8 @@ if TYPE_CHECKING:
     from klamm.cli.kept_port import KeptPort
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.node import Node
+
+log = logging.getLogger(__name__)
 
 DEFAULT_DATA_DIR = "klamm-data"
 
@@ -112,6 +114,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from klamm.cli.logs import configure
     from klamm.kproto.errors import KafkaError, ProtocolError
+    from klamm.log.descriptors import raise_descriptor_limit
     from klamm.log.log_dir import LogDirError
     from klamm.log.meta_properties import InvalidMetaProperties
     from klamm.metadata.storage_format import StorageError
@@ -127,6 +130,8 @@ def run(args: argparse.Namespace) -> int:
         if args.console_remote and args.console is None and args.http is None:
             print("klamm: --console-remote requires --console or --http", file=sys.stderr)
             return 1
+        if args.memory and args.data_dir:
+            log.warning("--data-dir is ignored with --memory: nothing is read from or written to %s", args.data_dir)
         prepare_ready_file(args.ready_file)
         if args.brokers is not None:
             from klamm.cli.start_cluster import run_cluster
@@ -170,7 +175,7 @@ def load_config(
     from klamm.cli.settings_sources import read_sources
     from klamm.log.memory_disk import MEMORY_DIRECTORY
     from klamm.server.config.broker_config import BrokerConfig
-    from klamm.server.config.values import ConfigError
+    from klamm.server.config.values import ConfigError, Paths
 
     if port is not None and not 0 <= port <= 65535:
         raise ConfigError("--port", port, "a number from 0 to 65535")
@@ -179,7 +184,7 @@ def load_config(
     if in_memory:
         overrides["log.dirs"] = MEMORY_DIRECTORY
     elif args.data_dir:
-        overrides["log.dirs"] = args.data_dir
+        overrides["log.dirs"] = Paths.of(args.data_dir)
     elif not sources.names & {"log.dirs", "log.dir"}:
         overrides["log.dirs"] = DEFAULT_DATA_DIR
     return BrokerConfig.load(
@@ -190,6 +195,7 @@ def load_config(
         overrides=overrides,
         host=host,
         port=port,
+        exists=None if in_memory else os.path.exists,
     )
 
 

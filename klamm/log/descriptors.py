@@ -1,4 +1,4 @@
-"""A reserve of file descriptors for files, so that connections cannot use up those that logs and syncs need.
+"""The limit of file descriptors, and a reserve for files: connections must not use up what logs and syncs need.
 
 Without free descriptors the disk is still healthy: the next file gets a reserved descriptor, and closing a file refills
 the reserve. If the reserve is empty too, threads other than the event loop wait for a while.
@@ -12,13 +12,30 @@ import os
 import resource
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final, TypeVar
 
 T = TypeVar("T")
 
+USEFUL_MAX: Final = 1 << 20
+"""A higher limit has no use, and makes programs slow that iterate over all possible descriptors."""
+OPEN_MAX: Final = 10_240
+"""The limit that every macOS allows. It may refuse a higher one although the hard limit is infinite."""
 _RESERVE_MAX: Final = 32
 _PAUSE_S: Final = 0.05
 _PAUSES_MAX: Final = 200
+
+
+def raise_descriptor_limit(up_to: int = USEFUL_MAX) -> None:
+    """Raise the soft limit towards the hard one, as Java does. The usual 256 or 1,024 are too few for a broker."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    for wanted in (up_to, OPEN_MAX):
+        limit = wanted if hard == resource.RLIM_INFINITY else min(hard, wanted)
+        if soft == resource.RLIM_INFINITY or soft >= limit:
+            return
+        with suppress(OSError, ValueError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
+            return
 
 
 def is_short(error: BaseException | None) -> bool:

@@ -14,19 +14,22 @@ import os
 import shutil
 import struct
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol
 
 from klamm.log.descriptors import DESCRIPTORS
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from klamm.log.buffers import Buffer
 
 # struct flock: Linux has (type, whence, start, length, owner), macOS (start, length, owner, type, whence).
 _FLOCK = struct.Struct("qqihh" if sys.platform == "darwin" else "hhqqi4x")
 _FLOCK_TYPE_AT = 20 if sys.platform == "darwin" else 0
 _INT16 = struct.Struct("h")
+_UNSUPPORTED = frozenset({errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.ENOSYS})
+"""The errors of a system or file system that does not have an operation."""
 _UNKNOWN_SIZE_BYTES = 65536
 """What is read at once of files in /proc, whose size is 0."""
 
@@ -191,14 +194,12 @@ class RealFile:
         os.ftruncate(self._fd, size)
 
     def preallocate(self, size: int) -> None:
-        if size > self.size():
-            with _if_supported():
-                os.posix_fallocate(self._fd, 0, size)
-                return
+        allocate = getattr(os, "posix_fallocate", None)  # macOS does not have it
+        if size > self.size() and not (allocate and _if_supported(allocate, self._fd, 0, size)):
             os.ftruncate(self._fd, size)
 
     def fsync(self) -> None:
-        os.fsync(self._fd)
+        _sync(self._fd)
 
     def view(self) -> memoryview:
         size = self.size()
@@ -212,18 +213,49 @@ class RealFile:
             DESCRIPTORS.close(fd)
 
 
-@contextmanager
-def _if_supported() -> Iterator[None]:
+def _if_supported(operation: Callable[..., object], *arguments: object) -> bool:
+    """Call `operation`; False if the system or the file system does not have it."""
     try:
-        yield
+        operation(*arguments)
     except OSError as error:
-        if error.errno not in (errno.EOPNOTSUPP, errno.EINVAL):
+        if error.errno not in _UNSUPPORTED:
             raise
+        return False
+    return True
+
+
+def _sync(fd: int) -> None:
+    """On macOS, fsync leaves the data in the drive's cache; F_FULLFSYNC flushes that too."""
+    full = getattr(fcntl, "F_FULLFSYNC", None)
+    if full is None or not _if_supported(fcntl.fcntl, fd, full):
+        os.fsync(fd)
+
+
+def _set_lock(fd: int, *, is_locked: bool) -> None:
+    """Take or release a lock that conflicts with the JVM's POSIX lock, and belongs to the open file.
+
+    A POSIX lock belongs to the process, which loses it when it closes any descriptor of the file, as a test does that
+    copies its data directory. So it is only the fallback. On macOS and the BSDs `flock` conflicts with POSIX locks; on
+    Linux it does not.
+    """
+    how = fcntl.LOCK_EX | fcntl.LOCK_NB if is_locked else fcntl.LOCK_UN
+    if sys.platform == "linux":
+        request = _whole_file(fcntl.F_WRLCK if is_locked else fcntl.F_UNLCK)
+        is_done = hasattr(fcntl, "F_OFD_SETLK") and _if_supported(fcntl.fcntl, fd, fcntl.F_OFD_SETLK, request)
+    else:
+        is_done = _if_supported(fcntl.flock, fd, how)
+    if not is_done:
+        fcntl.lockf(fd, how)
+
+
+def _whole_file(lock_type: int) -> bytes:
+    """A `struct flock`."""
+    request = bytearray(_FLOCK.size)
+    _INT16.pack_into(request, _FLOCK_TYPE_AT, lock_type)
+    return bytes(request)
 
 
 class _RealLock:
-    """A POSIX and a BSD lock: the JVM uses the first, other tools the second."""
-
     def __init__(self, path: str, fd: int, held: set[str]) -> None:
         self._path = path
         self._fd = fd
@@ -232,6 +264,8 @@ class _RealLock:
     def release(self) -> None:
         fd, self._fd = self._fd, -1
         if fd >= 0:
+            with suppress(OSError):
+                _set_lock(fd, is_locked=False)  # closing is not enough if a forked child shares the open file
             DESCRIPTORS.close(fd)
             self._held.discard(self._path)
 
@@ -239,8 +273,7 @@ class _RealLock:
 class RealDisk:
     """The operating system's files."""
 
-    # Closing any descriptor of a file releases the process's POSIX lock on it, so a second attempt of this process must
-    # fail before it opens the file. This applies to the process, and so to all disks in it.
+    # Where only the process can own a lock, a second attempt of this process must fail before it opens the file.
     _locked: set[str] = set()
 
     is_memory = False
@@ -290,7 +323,7 @@ class RealDisk:
         fd = DESCRIPTORS.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
         try:
             write_all(fd, data, 0)
-            os.fsync(fd)
+            _sync(fd)
         finally:
             DESCRIPTORS.close(fd)
         os.replace(temporary, path)
@@ -307,6 +340,11 @@ class RealDisk:
             os.unlink(path)
         except FileNotFoundError:
             pass
+        except PermissionError:
+            if not os.path.isfile(path):
+                raise
+            os.chmod(path, 0o600)  # a drive of Windows does not remove a file that `protect` has made read-only
+            os.unlink(path)
 
     def remove_tree(self, path: str) -> None:
         try:
@@ -317,7 +355,7 @@ class RealDisk:
     def fsync_directory(self, path: str) -> None:
         fd = DESCRIPTORS.open(path, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            os.fsync(fd)
+            _if_supported(_sync, fd)  # the shared folders of virtual machines cannot sync a directory
         finally:
             DESCRIPTORS.close(fd)
 
@@ -327,8 +365,7 @@ class RealDisk:
             raise LockedError(errno.EWOULDBLOCK, "already locked by this process", path)
         fd = DESCRIPTORS.open(path, os.O_RDWR | os.O_CREAT)
         try:
-            fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            _set_lock(fd, is_locked=True)
         except OSError as error:
             DESCRIPTORS.close(fd)
             if error.errno in (errno.EACCES, errno.EAGAIN):
@@ -385,10 +422,7 @@ class ReadOnlyDisk(RealDisk):
         """
         fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
-            # The kernel returns the conflicting lock. The JVM and klamm use POSIX locks.
-            request = bytearray(_FLOCK.size)
-            _INT16.pack_into(request, _FLOCK_TYPE_AT, fcntl.F_WRLCK)
-            response = fcntl.fcntl(fd, fcntl.F_GETLK, bytes(request))
+            response = fcntl.fcntl(fd, fcntl.F_GETLK, _whole_file(fcntl.F_WRLCK))  # the conflicting lock
             return bool(_INT16.unpack_from(response, _FLOCK_TYPE_AT)[0] != fcntl.F_UNLCK)
         finally:
             os.close(fd)

@@ -89,8 +89,8 @@ class Retention:
         log, paths = self._log, []
         try:
             for segment in segments:
+                segment.close()  # first: a drive of Windows does not rename an open file
                 paths += segment.rename_to_deleted()
-                segment.close()
         except OSError as error:
             raise log.log_dir.fail(error) from error
         log.log_dir.delete_later(paths, log.config.file_delete_delay_ms)

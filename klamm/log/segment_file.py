@@ -6,6 +6,7 @@ shortened where a view of it may still be in use.
 
 from __future__ import annotations
 
+import errno
 import struct
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final
@@ -109,7 +110,8 @@ class SegmentFile:
             try:
                 view = self._view = self.file.view()
             except OSError as error:
-                if is_short(error):  # a mapping has its own file descriptor
+                # A mapping has its own file descriptor, and the shared folders of virtual machines have no mappings.
+                if is_short(error) or error.errno in (errno.EINVAL, errno.ENODEV):
                     return self.peek(position, size)
                 raise
             if not self._disk.is_memory:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import os
 import resource
+import sys
 import threading
 from typing import TYPE_CHECKING, Any, Final
 
@@ -18,7 +19,6 @@ if TYPE_CHECKING:
 
 _HEAP: Final = labels(area="heap")
 _THREAD: Final = getattr(resource, "RUSAGE_THREAD", resource.RUSAGE_SELF)
-_KIB: Final = 1024
 
 
 class ProcessMetrics:
@@ -54,7 +54,7 @@ class ProcessMetrics:
         usage = resource.getrusage(resource.RUSAGE_SELF)
         page.add("process_cpu_seconds_total", "CPU time", usage.ru_utime + usage.ru_stime)
         page.add("process_max_fds", "The limit of open file descriptors", resource.getrlimit(resource.RLIMIT_NOFILE)[0])
-        memory = usage.ru_maxrss * _KIB
+        memory = usage.ru_maxrss * (1 if sys.platform == "darwin" else 1024)  # bytes on macOS, KiB elsewhere
         try:
             memory = int(self._disk.read("/proc/self/statm").split()[1]) * os.sysconf("SC_PAGE_SIZE")
             page.add("process_open_fds", "Open file descriptors", len(self._disk.list_directory("/proc/self/fd")))

@@ -71,8 +71,8 @@ class ChildRunner:
         """Start the process and wait until it serves. Returns the node's id and address."""
         ready = os.path.join(directory, "ready.json")
         log = os.path.join(directory, "broker.log")
-        command = [sys.executable, "-m", "klamm", "start", "--port", str(port), "--ready-file", ready]
-        command += ["--data-dir", self._data_dir or os.path.join(directory, "data")]
+        command = [sys.executable, "-P", "-m", "klamm", "start", "--port", str(port), "--ready-file", ready]
+        command += [f"--data-dir={self._data_dir or os.path.join(directory, 'data')}"]
         for key, value in self._config.items():
             command += ["--override", f"{key}={value}"]
         if os.path.exists(ready):

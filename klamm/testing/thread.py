@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import threading
 from collections.abc import Coroutine, Mapping
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -66,6 +67,10 @@ class ThreadRunner:
     # -- from the test's thread --
 
     def start(self) -> dict[int, str]:
+        if self._data_dir:
+            from klamm.log.descriptors import OPEN_MAX, raise_descriptor_limit
+
+            raise_descriptor_limit(OPEN_MAX)
         self._ready.clear()
         self._error = None
         self._thread = threading.Thread(target=self._run, name="klamm-cluster", daemon=True)
@@ -158,7 +163,7 @@ class ThreadRunner:
 
         setup = self._setups[node_id]
         environ = {"CLUSTER_ID": self._cluster_id} if self._cluster_id else {}
-        config = BrokerConfig.load(profile=TEST, environ=environ, overrides=setup.settings)
+        config = BrokerConfig.load(profile=TEST, environ=environ, overrides=setup.settings, exists=setup.disk.exists)
         node = Node(config, disk=setup.disk, network=self._ports)
         await node.start()
         self._nodes[node_id] = node
@@ -174,15 +179,13 @@ class ThreadRunner:
     # -- setup --
 
     def _single(self) -> dict[int, _NodeSetup]:
-        from klamm.log.memory_disk import MEMORY_DIRECTORY
-
         port = self._ports.hold(self._port)
         settings = {"listeners": f"PLAINTEXT://{_HOST}:{port}"}
         node_id = int(self._config.get("node.id", 1))
         if self._security is not None:
             settings = self._protected(node_id, port, f"PLAINTEXT://{_HOST}:{self._ports.hold()}")
         settings |= self._config
-        settings["log.dirs"] = self._data_dir or MEMORY_DIRECTORY
+        settings["log.dirs"] = self._log_directory("")
         return {node_id: _NodeSetup(settings, self._new_disk())}
 
     def _protected(self, node_id: int, port: int, listeners: str) -> dict[str, str]:
@@ -193,7 +196,6 @@ class ThreadRunner:
 
     def _several(self) -> dict[int, _NodeSetup]:
         """Nodes that are brokers and controllers. Static voters in the settings avoid formatting beforehand."""
-        from klamm.log.memory_disk import MEMORY_DIRECTORY
         from klamm.server.config.local_cluster import LocalNode, node_ids, refuse_reserved, settings_of
 
         refuse_reserved(self._config)
@@ -209,10 +211,16 @@ class ThreadRunner:
             settings = settings_of(node, nodes, {**_QUICK, **self._config}, static_voters=True)
             if self._security is not None:
                 settings |= self._protected(node.node_id, ports[node.node_id], settings["listeners"])
-            settings["log.dirs"] = f"{self._data_dir}/node-{node.node_id}" if self._data_dir else MEMORY_DIRECTORY
+            settings["log.dirs"] = self._log_directory(f"node-{node.node_id}")
             setups[node.node_id] = _NodeSetup(settings, self._new_disk())
         self._cluster_id = _cluster_id(next(iter(setups.values())))
         return setups
+
+    def _log_directory(self, name: str) -> str:
+        from klamm.log.memory_disk import MEMORY_DIRECTORY
+        from klamm.server.config.values import Paths
+
+        return Paths.of(os.path.join(self._data_dir, name)) if self._data_dir else MEMORY_DIRECTORY
 
     def _new_disk(self) -> Disk:
         from klamm.log.disk import RealDisk

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import fcntl
 import os
 import subprocess
 import sys
@@ -198,3 +200,66 @@ def test_the_root_can_be_synced_and_listed(place: tuple[Disk, str]) -> None:
     disk, _ = place
     disk.fsync_directory("/")
     assert disk.list_directory("/")
+
+
+def test_the_lock_outlives_other_descriptors_and_conflicts_with_that_of_the_jvm(tmp_path: Path) -> None:
+    path = tmp_path / ".lock"
+    lock = RealDisk().lock(str(path))
+    path.read_bytes()  # as a test does that copies its data directory
+    os.link(path, tmp_path / "other")
+    with pytest.raises(LockedError):
+        RealDisk().lock(f"{tmp_path}/other")
+    jvm = "import fcntl, sys; fcntl.lockf(open(sys.argv[1], 'w'), fcntl.LOCK_EX | fcntl.LOCK_NB)"
+    command = [sys.executable, "-c", jvm, str(path)]
+    assert b"BlockingIOError" in subprocess.run(command, capture_output=True, check=False).stderr
+    lock.release()
+    subprocess.run(command, check=True)
+
+
+def refusing(code: int) -> Callable[..., None]:
+    def call(*_: object) -> None:
+        raise OSError(code, os.strerror(code))
+
+    return call
+
+
+@pytest.mark.parametrize("allocate", [None, refusing(errno.EOPNOTSUPP), refusing(errno.EINVAL)])
+def test_preallocation_without_the_call(allocate: object, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "posix_fallocate", allocate, raising=False)
+    file = RealDisk().open(f"{tmp_path}/a", create=True)
+    file.preallocate(100)
+    assert file.pread(200, 0) == bytes(100)
+    file.close()
+
+
+@pytest.mark.parametrize(("code", "expected"), [(0, ["full"] * 3), (errno.ENOTSUP, ["full", "fsync"] * 3)])
+def test_syncs_flush_the_cache_of_the_drive_on_macos(
+    code: int, expected: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    calls = []
+
+    def full(fd: int, command: int) -> None:
+        calls.append("full" if command == 51 else "other")
+        if code:
+            refusing(code)()
+
+    monkeypatch.setattr(fcntl, "F_FULLFSYNC", 51, raising=False)
+    monkeypatch.setattr(fcntl, "fcntl", full)
+    monkeypatch.setattr(os, "fsync", lambda _: calls.append("fsync"))
+    RealDisk().write_atomic(f"{tmp_path}/a", b"a")
+    file = RealDisk().open(f"{tmp_path}/a")
+    file.fsync()
+    assert calls == expected
+    monkeypatch.setattr(fcntl, "fcntl", refusing(errno.EIO))
+    with pytest.raises(OSError, match="Input/output error"):
+        file.fsync()
+    file.close()
+
+
+def test_a_directory_that_cannot_be_synced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(fcntl, "F_FULLFSYNC", raising=False)
+    monkeypatch.setattr(os, "fsync", refusing(errno.EINVAL))
+    RealDisk().fsync_directory(str(tmp_path))
+    monkeypatch.setattr(os, "fsync", refusing(errno.EIO))
+    with pytest.raises(OSError, match="Input/output error"):
+        RealDisk().fsync_directory(str(tmp_path))

@@ -152,3 +152,11 @@ def test_the_metadata_log_is_replayed_from_copies(log: PartitionLog, no_views: N
     unreadable.add(log.directory)
     with pytest.raises(KafkaError, match="is offline"):
         next(iter(log_batches(log, 0)))
+
+
+def test_a_file_system_without_mappings(log: PartitionLog, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object, **__: object) -> None:
+        raise OSError(errno.EINVAL, os.strerror(errno.EINVAL))
+
+    monkeypatch.setattr(mmap, "mmap", refuse)
+    assert offsets(log.read(0, 1 << 20).data) == list(range(20))

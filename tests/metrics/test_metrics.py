@@ -7,6 +7,7 @@ import json
 import re
 from collections.abc import AsyncIterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from uuid import UUID
 
@@ -23,7 +24,9 @@ from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
+from klamm.log.disk import RealDisk
 from klamm.metadata.features import SUPPORTED
+from klamm.metrics import process_metrics
 from klamm.metrics.page import Page
 from klamm.metrics.partition_metrics import PartitionMetrics
 from klamm.steps import Work
@@ -179,6 +182,17 @@ async def test_values(served: ServedNode) -> None:
     assert value(samples, "kafka_network_requestmetrics_errors_total", request="Produce", error="NONE") == 2
     assert value(samples, "kafka_brokers") == 1
     assert value(samples, "process_resident_memory_bytes") > 1e6
+
+
+@pytest.mark.parametrize(("platform", "unit"), [("darwin", 1), ("freebsd14", 1024)])
+async def test_memory_without_proc(
+    served: ServedNode, platform: str, unit: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    usage = SimpleNamespace(ru_maxrss=50_000, ru_utime=1.0, ru_stime=1.0)
+    monkeypatch.setattr(process_metrics.resource, "getrusage", lambda _: usage)
+    monkeypatch.setattr(process_metrics, "sys", SimpleNamespace(platform=platform))
+    monkeypatch.setattr(RealDisk, "read", lambda _, path: Path("/nowhere", path.lstrip("/")).read_bytes())
+    assert value(await scrape(served), "process_resident_memory_bytes") == 50_000 * unit
 
 
 async def test_errors_of_requests(served: ServedNode) -> None:

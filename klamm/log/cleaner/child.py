@@ -92,7 +92,7 @@ class CleanerChild:
         path = os.pathsep.join([_ROOT, *filter(None, [os.environ.get("PYTHONPATH")])])
         try:
             process = subprocess.Popen(
-                [sys.executable, "-c", f"from klamm.log.cleaner.child import main; main({os.getpid()})"],
+                [sys.executable, "-P", "-c", f"from klamm.log.cleaner.child import main; main({os.getpid()})"],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 env={**os.environ, "PYTHONPATH": path},

@@ -8,7 +8,7 @@ well, it causes a warning (docs/decisions/0002-unknown-settings.md).
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property
 from os.path import abspath
 from types import MappingProxyType
@@ -31,13 +31,13 @@ from klamm.server.config.listeners import (
 from klamm.server.config.properties import Property
 from klamm.server.config.setting import DEFAULT, DYNAMIC, ENVIRONMENT, OVERRIDE, PROFILE, PROPERTIES, Origin, Setting
 from klamm.server.config.unserved import refuse_unserved
-from klamm.server.config.values import ConfigError, parse
+from klamm.server.config.values import ConfigError, Paths, parse, split_list
 
 # BrokerConfig has getters with the names of these types, which hide them in annotations inside the class.
 Integer = int
 Boolean = bool
 
-_DIRECTORIES: Final = frozenset({"log.dirs", "log.dir", "metadata.log.dir", "cordoned.log.dirs"})
+_DIRECTORY_LISTS: Final = frozenset({"log.dirs", "log.dir", "cordoned.log.dirs"})
 
 
 class BrokerConfig:
@@ -72,11 +72,13 @@ class BrokerConfig:
         overrides: Mapping[str, str] = MappingProxyType({}),
         host: str | None = None,
         port: Integer | None = None,
+        exists: Callable[[str], Boolean] | None = None,
     ) -> BrokerConfig:
         """Merge all layers of a node's configuration.
 
         `properties_name` is the name of the file in error messages. `host` and `port` replace those of the first
-        listener for clients. Raises ConfigError for invalid values, unknown names and contradictions.
+        listener for clients. `exists` checks a path on the node's disk. Raises ConfigError for invalid values, unknown
+        names and contradictions.
         """
         if profile not in profiles.PROFILES:
             raise ConfigError("profile", profile, f"one of {', '.join(profiles.PROFILES)}")
@@ -91,6 +93,8 @@ class BrokerConfig:
             loading.add(name, text, Origin(OVERRIDE, "command line"))
         refuse_unserved(loading.settings)
         loading.complete(host, port)
+        if exists is not None:
+            loading.keep_split_directories(exists)
         return cls(loading.settings, loading.warnings, environment.cluster_id_from(environ))
 
     def get(self, name: str, listener: str = "") -> Value | None:
@@ -251,13 +255,17 @@ class _Loading:
     def __init__(self) -> None:
         self.settings: dict[str, Setting] = {}
         self.warnings: list[str] = []
+        self._given_paths: dict[str, str] = {}
 
     def add(self, name: str, text: str, origin: Origin) -> None:
         key = broker_key(name)
-        if name in _DIRECTORIES and text.strip() not in ("", "*"):
+        if name in _DIRECTORY_LISTS and text.strip() not in ("", "*"):
+            self._given_paths[name] = text
             # Responses have absolute paths. An empty entry stays empty, as it would become the current directory; it is
             # refused below.
-            text = ",".join(path and abspath(path) for path in map(str.strip, text.split(",")))
+            text = Paths.of(*(path and abspath(path) for path in split_list(text)))
+        elif name == "metadata.log.dir" and text.strip():
+            text = abspath(text.strip())
         if key is None or key.name not in definitions(BROKER):
             self._add_unknown(name, text, origin)
         else:
@@ -282,6 +290,30 @@ class _Loading:
                 changed.pop(ADVERTISED, None)  # both ports are given: the advertised one is mapped to the other
             for name, text in changed.items():
                 self.add(name, text, Origin(OVERRIDE, "--host and --port"))
+
+    def keep_split_directories(self, exists: Callable[[str], bool]) -> None:
+        """Use the directories into which earlier versions split a path with a comma, if the data is there."""
+        name = "log.dirs" if "log.dirs" in self.settings else "log.dir"
+        if name not in self._given_paths:
+            return
+        setting = self.settings[name]
+        joined = ",".join(abspath(part.strip()) for part in self._given_paths[name].split(",") if part.strip())
+        meant, parts = split_list(setting.text), tuple(map(abspath, split_list(joined)))
+        if parts == meant or any(exists(f"{path}/meta.properties") for path in meant if path not in parts):
+            return
+        found = [path for path in parts if exists(f"{path}/meta.properties")]
+        if len(found) == len(parts):
+            self.add(name, Paths.of(*parts), setting.origin)
+            self.warnings.append(
+                f"the data is in {' and '.join(parts)}, because an earlier version split the path {setting.text} at a "
+                "comma or space. klamm keeps using these directories. To join them, stop klamm, move the first one to "
+                "that path, and move the partition directories of the others into it"
+            )
+        elif others := [path for path in found if path not in meant]:
+            self.warnings.append(
+                f"{others[0]} is not used. It may have data of an earlier version, which split the path {setting.text} "
+                "at a comma"
+            )
 
     def _texts(self) -> dict[str, str]:
         return {name: setting.text for name, setting in self.settings.items()}

@@ -63,9 +63,29 @@ class ConfigError(ValueError):
         super().__init__(f"{name}: {invalid}expected {expected}")
 
 
+class Paths(str):
+    """The text of a list that is not split again: a path may contain commas, and begin or end with spaces."""
+
+    entries: tuple[str, ...]
+
+    @classmethod
+    def of(cls, *entries: str) -> Paths:
+        text = cls(",".join(entries))
+        text.entries = entries
+        return text
+
+
+def split_list(text: str) -> tuple[str, ...]:
+    """The entries of a list, without the spaces around them."""
+    if isinstance(text, Paths):
+        return text.entries
+    text = text.strip(_TRIM)
+    return tuple(_COMMA.split(text)) if text else ()
+
+
 def parse(key: ConfigKey, text: str) -> Value:
     """Parse and check `text`. Raises ConfigError."""
-    value = _convert(key, text.strip(_TRIM))
+    value = split_list(text) if key.type == LIST else _convert(key, text.strip(_TRIM))
     if isinstance(value, tuple):
         value = _list(key, value)
     if value is None or not _is_valid(key, value):
@@ -128,8 +148,6 @@ def _convert(key: ConfigKey, text: str) -> Value | None:
     """Convert `text` to the key's type. None if it is not valid."""
     if key.type in BITS:
         return _integer(text, BITS[key.type])
-    if key.type == LIST:
-        return tuple(_COMMA.split(text)) if text else ()
     if key.type == BOOLEAN:
         return {"true": True, "false": False}.get(text.lower())
     if key.type == DOUBLE:
