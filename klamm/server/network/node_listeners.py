@@ -70,6 +70,8 @@ class NodeListeners:
         self._observer: Observer | None = None
         self._changing: asyncio.Task[None] | None = None
         self._configured: tuple[ConfiguredEndpoint, ...] = config.listeners.broker
+        self._outdated: dict[str, ConfiguredEndpoint | None] | None = None
+        """By name, the stored `listeners` (None: no entry) that this start has replaced by its own."""
 
     def _new(self, endpoint: ConfiguredEndpoint, kind: int) -> Listener:
         is_for_clients = kind == apis.BROKER
@@ -170,10 +172,27 @@ class NodeListeners:
         except ConfigError as error:
             log.error("cannot apply the new listeners: %s", error)
         else:
-            self._configured = tuple(each for each in endpoints if each.name not in configured.controller_names)
+            self._configured = self._current([e for e in endpoints if e.name not in configured.controller_names])
         self._quotas.reconfigure(connection_limits(broker.settings, image, [each.name for each in self._configured]))
         if set(self._configured) != set(self._brokers) and self._changing is None:
             self._changing = asyncio.get_running_loop().create_task(self._change())
+
+    def _current(self, stored: list[ConfiguredEndpoint]) -> tuple[ConfiguredEndpoint, ...]:
+        """The listeners to serve. A value from before the start moves no listener, as in Kafka.
+
+        Nor does it close the listeners that the start has announced: the first, and the one for other brokers.
+        """
+        listeners = self._broker.config.listeners
+        static = {each.name: each for each in listeners.broker}
+        by_name = {each.name: each for each in stored}
+        if self._outdated is None:
+            needed = by_name.keys() | {listeners.broker[0].name, listeners.inter_broker}
+            self._outdated = {name: by_name.get(name) for name in static if name in needed}
+            for name, entry in self._outdated.items():
+                if entry != static[name]:
+                    log.warning("listening on %s, although the dynamic setting `listeners` differs", static[name])
+        self._outdated = {name: entry for name, entry in self._outdated.items() if by_name.get(name) == entry}
+        return tuple((by_name | {name: static[name] for name in self._outdated}).values())
 
     async def _change(self) -> None:
         """Close removed listeners, then open new ones, until they match the settings."""

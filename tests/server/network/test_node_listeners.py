@@ -173,6 +173,21 @@ async def test_listeners_open_and_close_while_the_broker_runs() -> None:
         first.writer.close()
 
 
+@pytest.mark.parametrize("name", ["PLAINTEXT", "OTHER"])
+async def test_stored_listeners_do_not_replace_those_of_a_later_start(name: str) -> None:
+    disk, old, new, extra = MemoryDisk(), free_port(), free_port(), free_port()
+    protocols = {"listener_security_protocol_map": "PLAINTEXT:PLAINTEXT,EXTRA:PLAINTEXT,OTHER:PLAINTEXT"}
+    async with running(disk, listeners=f"PLAINTEXT://127.0.0.1:{old}", **protocols) as node:
+        await alter(node, "listeners", f"{','.join(node.config.strings('listeners'))},EXTRA://127.0.0.1:{extra}")
+    async with running(disk, listeners=f"{name}://127.0.0.1:{new}", **protocols) as node:
+        await eventually(lambda: "EXTRA" in [listener.name for listener in node.broker.listeners.all])
+        await alter(node, "max.connections", "100")
+        for port in (new, extra):
+            client = await connect(port)
+            assert await client.is_served()
+            client.writer.close()
+
+
 async def test_a_listener_that_requires_protection_is_not_opened(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
