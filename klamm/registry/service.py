@@ -9,8 +9,15 @@ from klamm.http.client import HttpClient
 from klamm.http.message import Request, Response, pipeline
 from klamm.kproto import errors
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
+from klamm.kproto.messages.incremental_alter_configs import (
+    IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse,
+)
 from klamm.log.io_thread import new_thread_io
-from klamm.registry.api import RegistryApi
+from klamm.metadata.controller.config_changes import SET
+from klamm.metadata.image.image import TOPIC_RESOURCE
+from klamm.registry.api import RegistryApi, error_response
+from klamm.registry.errors import STORE_FAILED
 from klamm.registry.forwarding import HERE, Forwarding
 from klamm.registry.operations import OPERATIONS
 from klamm.registry.records import TOPIC
@@ -19,6 +26,7 @@ from klamm.server.config.addresses import Address
 from klamm.server.http_services import HttpService
 from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
 from klamm.server.security.permissions import Operation, Resource, ResourceType
+from klamm.server.topic_creation import schemas_topic
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -33,6 +41,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 _RETRY_MS: Final = 1000.0
+_RECHECK_MS: Final = 100.0
 _FORWARD_MS: Final = 30_000.0
 
 
@@ -50,7 +59,7 @@ class _SchemasPartition(LocalCoordinatorPartition):
 
 
 class RegistryService(HttpService):
-    """Creates the topic `_schemas`, keeps the state while this broker leads it, and serves the API."""
+    """Creates `_schemas` and keeps it compacted, keeps the state while this broker leads it, and serves the API."""
 
     title = "Schema Registry"
     paths = frozenset({template.split("/")[1] for _, template, _ in OPERATIONS})
@@ -59,16 +68,18 @@ class RegistryService(HttpService):
         """`others`: the registries of other brokers. Those that are missing have the port of this one."""
         self._broker, self._others = broker, others
         self._port = 0
+        self._partitions = 1
         self._store = SchemaStore(broker.clock, lambda: new_thread_io("klamm-registry", 1), broker.cluster_id)
         forwarding = Forwarding(self._primary, HttpClient(network, broker.clock, _FORWARD_MS), broker.clock)
         self._api = RegistryApi(self._store)
-        self._handler = pipeline([forwarding], self._api)
-        self._is_open = self._is_creating = False
+        self._handler = pipeline([forwarding], self._serve)
+        self._is_open = self._is_preparing = False
+        broker.settings.always_compacted.add(TOPIC)
         self._retry: Timer | None = None
 
     async def open(self) -> None:
         self._is_open = True
-        self._create_topic()
+        self._prepare_topic()
 
     def on_listening(self, address: Address) -> None:
         self._port = address.port
@@ -82,8 +93,8 @@ class RegistryService(HttpService):
         return self._handler(request)
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        if self._is_open and delta.topics is not None and delta.topics.deleted_topics:
-            self._create_topic()
+        if self._retry is None and (delta.topics is not None or delta.configs):
+            self._prepare_topic()
 
     def on_leadership(self, partition: Partition, leads: bool) -> None:
         if partition.topic != TOPIC or partition.index != 0:
@@ -116,31 +127,60 @@ class RegistryService(HttpService):
         endpoint = None if broker is None else next(iter(broker.listeners.values()), None)
         return None if endpoint is None else Address(endpoint.host, self._port)
 
-    def _create_topic(self) -> None:
-        """Create the topic if it does not exist, with as many replicas as other internal topics."""
-        self._retry = None
-        if self._is_creating or not self._is_open or TOPIC in self._broker.metadata.image.topics.by_name:
-            return
-        self._is_creating = True
-        topic = CreateTopicsRequest.CreatableTopic(
-            name=TOPIC,
-            num_partitions=1,
-            replication_factor=self._broker.config.int("offsets.topic.replication.factor"),
-            assignments=[],
-            configs=[CreateTopicsRequest.CreatableTopic.CreatableTopicConfig(name="cleanup.policy", value="compact")],
-        )
-        request = CreateTopicsRequest(topics=[topic], timeout_ms=30000)
-        self._broker.controller.send(request).then(self._created)
+    def _serve(self, request: Request) -> Response | Reply[Response]:
+        """On the primary. It reads only partition 0, so it could give out the id of a schema in another one again."""
+        topic = self._broker.metadata.image.topics.by_name.get(TOPIC)
+        for index in range(1, 0 if topic is None else len(topic.partitions)):
+            other = self._broker.log_dirs.get(TOPIC, index)
+            if other is not None and other.log_end_offset > other.log_start_offset and self._api.changes(request):
+                return error_response(
+                    STORE_FAILED,
+                    f"{TOPIC}-{index} has records, but the Schema Registry reads only {TOPIC}-0: save the records "
+                    "of all partitions, delete the topic, and produce them to a new one with a single partition",
+                )
+        return self._api(request)
 
-    def _created(self, result: Message | Exception) -> None:
-        self._is_creating = False
-        if isinstance(result, CreateTopicsResponse):
-            (topic,) = result.topics
-            if topic.error_code in (errors.NONE, errors.TOPIC_ALREADY_EXISTS):
-                return
-            reason = topic.error_message or errors.info(topic.error_code).message
+    def _prepare_topic(self) -> None:
+        """Create the topic, or end its deletion of old records, which would go on in a start without the registry."""
+        self._retry = None
+        if self._is_preparing or not self._is_open:
+            return
+        broker, image = self._broker, self._broker.metadata.image
+        topic = image.topics.by_name.get(TOPIC)
+        request: Message
+        if topic is not None and len(topic.partitions) > self._partitions:
+            self._partitions = len(topic.partitions)
+            log.warning("%s has %d partitions; the Schema Registry uses only the first", TOPIC, self._partitions)
+        if topic is None:
+            replicas = broker.config.int("offsets.topic.replication.factor")
+            request = CreateTopicsRequest(topics=[schemas_topic(replicas)], timeout_ms=30000)
+        elif _may_delete(image.config(TOPIC_RESOURCE, TOPIC)):
+            log.warning("setting cleanup.policy=compact for the topic %s: retention would delete schemas", TOPIC)
+            row = IncrementalAlterConfigsRequest.AlterConfigsResource
+            change = row.AlterableConfig(name="cleanup.policy", config_operation=SET, value="compact")
+            resource = row(resource_type=TOPIC_RESOURCE, resource_name=TOPIC, configs=[change])
+            request = IncrementalAlterConfigsRequest(resources=[resource], validate_only=False)
         else:
-            reason = str(result)
-        if self._is_open:
-            log.warning("cannot create the topic %s, retrying: %s", TOPIC, reason)
-            self._retry = self._broker.clock.call_later(_RETRY_MS, self._create_topic)
+            return
+        self._is_preparing = True
+        broker.controller.send(request).then(self._prepared)
+
+    def _prepared(self, result: Message | Exception) -> None:
+        self._is_preparing = False
+        reason = str(result)
+        if isinstance(result, CreateTopicsResponse | IncrementalAlterConfigsResponse):
+            row = result.topics[0] if isinstance(result, CreateTopicsResponse) else result.responses[0]
+            is_done = row.error_code in (errors.NONE, errors.TOPIC_ALREADY_EXISTS)
+            reason = "" if is_done else row.error_message or errors.info(row.error_code).message
+        if not self._is_open:
+            return
+        if reason:
+            log.warning("cannot create the topic %s or make it compacted, retrying: %s", TOPIC, reason)
+        # Also after a success: the topic may have changed again meanwhile.
+        self._retry = self._broker.clock.call_later(_RETRY_MS if reason else _RECHECK_MS, self._prepare_topic)
+
+
+def _may_delete(own: Mapping[str, str]) -> bool:
+    """Whether a topic's own settings allow retention to delete records. The defaults of brokers can change."""
+    is_unlimited = own.get("retention.ms") == own.get("retention.bytes") == "-1"
+    return "delete" in own.get("cleanup.policy", "delete") and not is_unlimited

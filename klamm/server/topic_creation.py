@@ -33,6 +33,8 @@ _INTERNAL: Final = {
     ),
 }
 
+SCHEMAS_TOPIC: Final = "_schemas"
+
 _DELETED_MAX: Final = 10000
 """The number of remembered names of deleted topics."""
 TOPICS_PER_STEP: Final = 64
@@ -112,6 +114,9 @@ class TopicCreation:
         self._wait.settle(exists.__contains__)
 
     def _creatable(self, name: str) -> Creatable:
+        if name == SCHEMAS_TOPIC:
+            count = self._config.int("offsets.topic.replication.factor")
+            return schemas_topic(count if count <= len(self._metadata.image.cluster.brokers) else -1)
         if name not in INTERNAL_TOPICS:
             return Creatable(name=name, num_partitions=-1, replication_factor=-1, assignments=[], configs=[])
         partitions, replicas = _INTERNAL[name]
@@ -149,6 +154,17 @@ class TopicCreation:
             ("retention.ms", "-1"),
             ("segment.bytes", str(config.int("share.coordinator.state.topic.segment.bytes"))),
         ]
+
+
+def schemas_topic(replication_factor: int) -> Creatable:
+    """The topic of a Schema Registry, also if a client requests it first: retention would delete the schemas."""
+    return Creatable(
+        name=SCHEMAS_TOPIC,
+        num_partitions=1,
+        replication_factor=replication_factor,
+        assignments=[],
+        configs=[Creatable.CreatableTopicConfig(name="cleanup.policy", value="compact")],
+    )
 
 
 def _first_names(names: Sequence[str]) -> str:

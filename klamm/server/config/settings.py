@@ -22,6 +22,8 @@ class Settings:
         self._node = str(node_id)
         self._static_topic: dict[str, Value | None] | None = None
         """Topic settings without any dynamic ones."""
+        self.always_compacted: set[str] = set()
+        """Topics that hold the state of a service of this node: retention must not delete their records."""
 
     def layers(self, image: MetadataImage, resource_type: int, name: str, broker: str | None = None) -> Layers:
         """The settings above the defaults for one resource. `broker`: the id of a broker other than this one."""
@@ -47,7 +49,8 @@ class Settings:
 
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
         """The settings for the logs of a topic."""
-        return LogConfig(self.topic(image, topic))
+        values = self.topic(image, topic)
+        return LogConfig({**values, "cleanup.policy": "compact"} if topic in self.always_compacted else values)
 
     def min_insync_replicas(self, image: MetadataImage, topic: str) -> int:
         value = self.topic(image, topic)["min.insync.replicas"]
