@@ -20,6 +20,7 @@ class CleanShutdowns:
     def __init__(self, directories: Sequence[LogDir]) -> None:
         self._directories = directories
         self._is_clean: dict[str, bool] | None = None
+        self._epochs: dict[str, int] = {}
         self.broker_epoch = UNKNOWN_BROKER_EPOCH
         """The broker epoch stored by the last clean shutdown; -1 after an unclean one."""
 
@@ -38,6 +39,8 @@ class CleanShutdowns:
                     except OSError as error:
                         directory.fail(error)
                 self._is_clean[directory.path] = broker_epoch is not None
+                if broker_epoch is not None:
+                    self._epochs[directory.path] = broker_epoch
                 if directory.holds_partitions:
                     epochs.add(broker_epoch)
             # As in Kafka, the epoch counts only if it is the same in every directory.
@@ -47,5 +50,5 @@ class CleanShutdowns:
 
     def restore(self, directory: LogDir) -> None:
         """Write the removed file again, as nothing in the directory has changed. Raises OSError."""
-        if self._is_clean is not None and self._is_clean[directory.path]:
-            directory.write_clean_shutdown(self.broker_epoch)
+        if directory.path in self._epochs:
+            directory.write_clean_shutdown(self._epochs[directory.path])

@@ -28,14 +28,14 @@ class DeletedPartitions:
         """Partitions that are no longer in a directory, but may be in its checkpoints."""
         self._writes: dict[LogDir, Completion] = {}
         self._busy: dict[TopicPartition, list[PartitionLog]] = {}
-        """Deleted logs with running jobs. A partition that moves has two logs."""
+        """Deleted logs with running jobs. A partition that moves has two logs. See `_path_key`."""
 
     def add(self, log: PartitionLog) -> None:
         """Add a deleted log."""
         key = log.topic, log.partition
         self.note_stale(log.log_dir, (key,))
         if log.jobs.running or log.has_pending_writes:
-            self._busy.setdefault(key, []).append(log)
+            self._busy.setdefault(_path_key(key), []).append(log)
 
     def note_stale(self, directory: LogDir, keys: Iterable[TopicPartition]) -> None:
         """Add partitions that are in the checkpoints of a directory, but not in the directory."""
@@ -46,12 +46,12 @@ class DeletedPartitions:
 
     def settling(self, key: TopicPartition) -> Completion | None:
         """What a new partition of that name has to wait for; None for nothing. Call this again when it is done."""
-        for busy in self._busy.get(key, ()):
+        for busy in self._busy.get(_path_key(key), ()):
             if (written := busy.last_write) is not None:
                 return written  # a sync may follow
             if busy.jobs.running:
                 return busy.jobs.finished()
-        self._busy.pop(key, None)
+        self._busy.pop(_path_key(key), None)
         for directory, stale in self._stale.items():
             if key in stale:
                 return self._write(directory)
@@ -77,10 +77,15 @@ class DeletedPartitions:
 
     def settle_now(self, directory: LogDir, key: TopicPartition) -> None:
         """Finish the work before a partition is created in a directory. Raises OSError."""
-        for busy in self._busy.pop(key, ()):
+        for busy in self._busy.pop(_path_key(key), ()):
             if busy.has_pending_writes:
                 busy.log_dir.writer.drain()
             busy.jobs.drain()
         if key in self._stale[directory]:
             directory.checkpoints.write_now()
             self._stale[directory].clear()
+
+
+def _path_key(key: TopicPartition) -> TopicPartition:
+    """Where the file system ignores case, the jobs of `Pay-0` would write into a new `pay-0`."""
+    return key[0].lower(), key[1]

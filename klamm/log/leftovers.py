@@ -100,10 +100,9 @@ def leave_alone(path: str) -> None:
     _logger.warning("%s is an unfinished move of a replica, and not used", path)
 
 
-def promote(directory: LogDir, name: str, parsed: PartitionName) -> str:
-    """Finish a move that the metadata already has; returns the partition's new name. Raises OSError."""
+def promote(directory: LogDir, name: str, parsed: PartitionName, reason: str) -> None:
+    """Remove the suffix of a partition directory. Raises OSError."""
     target = f"{parsed.topic}-{parsed.partition}"
     directory.disk.rename(f"{directory.path}/{name}", f"{directory.path}/{target}")
     directory.disk.fsync_directory(directory.path)
-    _logger.info("renamed %s/%s to %s: the metadata has the replica in this directory", directory.path, name, target)
-    return target
+    _logger.info("renamed %s/%s to %s: %s", directory.path, name, target, reason)

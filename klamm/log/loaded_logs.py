@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from klamm.kproto.uuids import LOST_DIR
 from klamm.log.leftovers import leave_alone, make_stray
-from klamm.log.loading import take_offline
 from klamm.log.log_dir import LogDirError
+from klamm.log.survey import take_offline
 
 if TYPE_CHECKING:
     from klamm.log.loading import Loading
@@ -39,16 +40,18 @@ class LoadedLogs:
             self._add_future(future)
 
     def _add(self, log: PartitionLog) -> None:
-        """Serve a loaded log. If two directories have the partition, the metadata decides."""
+        """Serve a loaded log. If two directories have the partition, the metadata decides, unless one is empty."""
         log_dirs = self._log_dirs
         other = log_dirs.get(log.topic, log.partition)
         if other is None:
             log_dirs.add(log)
             return
-        if log.topic_id is None or other.topic_id is None:
+        home = self._loading.assigned_directory_of(log)
+        if bool(log.log_end_offset) != bool(other.log_end_offset) or home == LOST_DIR:
+            is_other_valid = other.log_end_offset >= log.log_end_offset
+        elif log.topic_id is None or other.topic_id is None:
             is_other_valid = other.topic_id is not None  # the log with a topic id was the one in use
         else:
-            home = self._loading.assigned_directory_of(log)
             homes = [log_dirs.directory_ids[one.log_dir.path] == home for one in (other, log)]
             if not any(homes):
                 raise LogDirError(

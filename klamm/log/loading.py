@@ -10,139 +10,24 @@ import gc
 import logging
 import threading
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Final
 
-from klamm.log import checkpoint, recovery
-from klamm.log.dir_checkpoints import METADATA_TOPIC
-from klamm.log.leftovers import FUTURE_SUFFIX, PartitionName, begin_delete, parse_name, promote, resume, topic_id_of
-from klamm.log.log_dir import LogDir, LogDirError
+from klamm.log import recovery
+from klamm.log.leftovers import PartitionName, topic_id_of
 
 if TYPE_CHECKING:
-    from klamm.log.checkpoint import TopicPartition
     from klamm.log.log_config import LogConfig
+    from klamm.log.log_dir import LogDir
     from klamm.log.partition_log import PartitionLog
+    from klamm.log.survey import AssignedDirectory, DirectoryPlan
     from klamm.seams import Clock
 
 _logger = logging.getLogger(__name__)
 
-_NOT_OURS: Final = (f"{METADATA_TOPIC}-0", "remote-log-index-cache")
-"""Other directories that Kafka has in a log directory."""
 _REPORT_INTERVAL_MS: Final = 5000
 
 Progress = Callable[[int, int], None]
-AssignedDirectory = Callable[[str, int, bytes | None], bytes | None]
-"""Maps (topic, partition, topic id in the directory or None) to the id of the log directory that the metadata has for
-this replica; None if the metadata has no such replica on this node.
-"""
-
-
-class DirectoryPlan(NamedTuple):
-    """What to load from one log directory."""
-
-    directory: LogDir
-    is_clean: bool
-    names: list[tuple[str, PartitionName]]
-    recovery_points: dict[TopicPartition, int]
-    log_starts: dict[TopicPartition, int]
-    high_watermarks: dict[TopicPartition, int]
-    cleaned: dict[TopicPartition, int]
-
-
-def plan_directory(directory: LogDir, is_clean: bool) -> tuple[DirectoryPlan, list[tuple[str, PartitionName]]]:
-    """Find the partitions in a log directory, and separately those with a suffix. Raises OSError, LogDirError."""
-    disk = directory.disk
-    names: list[tuple[str, PartitionName]] = []
-    suffixed: list[tuple[str, PartitionName]] = []
-    for name in disk.list_directory(directory.path):
-        path = f"{directory.path}/{name}"
-        if name in _NOT_OURS or not disk.is_directory(path):
-            continue
-        parsed = parse_name(name)
-        if parsed is None:
-            raise LogDirError(
-                f"{path} is not a partition directory: move it elsewhere, a log directory must have no others"
-            )
-        (suffixed if parsed.suffix else names).append((name, parsed))
-    plan = DirectoryPlan(
-        directory,
-        is_clean,
-        names,
-        directory.read_checkpoint(checkpoint.RECOVERY_POINT),
-        directory.read_checkpoint(checkpoint.LOG_START_OFFSET),
-        directory.read_checkpoint(checkpoint.HIGH_WATERMARK),
-        directory.read_checkpoint(checkpoint.CLEANER_OFFSET),
-    )
-    return plan, suffixed
-
-
-def plan_directories(
-    directories: Mapping[LogDir, bool],
-    ids: Mapping[str, bytes],
-    assigned_directory: AssignedDirectory | None,
-    delete_delay_ms: int,
-) -> list[DirectoryPlan]:
-    """What to load from the directories. `directories` says which were shut down cleanly, `ids` has their ids by path.
-
-    Continues what renames have begun. A directory that fails goes offline and has no plan. Raises LogDirError.
-    """
-    plans: list[DirectoryPlan] = []
-    moved: list[tuple[DirectoryPlan, str, PartitionName]] = []
-    for directory, is_clean in directories.items():
-        try:
-            plan, suffixed = plan_directory(directory, is_clean)
-            plans.append(plan)
-            for name, parsed in suffixed:
-                home = ids[directory.path]
-                if parsed.suffix == FUTURE_SUFFIX and assigned_directory is not None:
-                    if _is_at_home(directory, name, parsed, home, assigned_directory):
-                        moved.append((plan, name, parsed))
-                    else:
-                        plan.names.append((name, parsed))
-                else:
-                    resume(directory, name, parsed, delete_delay_ms)
-        except OSError as error:
-            take_offline(directory, error)
-    for plan, name, parsed in moved:
-        _take_place(plans, plan, name, parsed, delete_delay_ms)
-    return [plan for plan in plans if plan.directory.failure is None]
-
-
-def _is_at_home(
-    directory: LogDir, name: str, parsed: PartitionName, home: bytes, assigned_directory: AssignedDirectory
-) -> bool:
-    """Whether the metadata has the replica in the directory to which it was moving."""
-    topic_id = topic_id_of(directory.disk, f"{directory.path}/{name}")
-    return topic_id is not None and assigned_directory(parsed.topic, parsed.partition, topic_id) == home
-
-
-def _take_place(
-    plans: Sequence[DirectoryPlan], plan: DirectoryPlan, name: str, parsed: PartitionName, delete_delay_ms: int
-) -> None:
-    """Replace the old log of a replica by the one in its new directory."""
-    old = f"{parsed.topic}-{parsed.partition}", PartitionName(parsed.topic, parsed.partition)
-    for other in plans:
-        if old in other.names:
-            try:
-                begin_delete(other.directory, old[0], parsed.topic, parsed.partition, delete_delay_ms)
-                other.names.remove(old)
-            except OSError as error:
-                take_offline(other.directory, error)
-    try:
-        promote(plan.directory, name, parsed)
-        plan.names.append(old)
-    except OSError as error:
-        take_offline(plan.directory, error)
-
-
-def take_offline(directory: LogDir, error: OSError) -> None:
-    """Take a directory offline that could not be loaded completely. Raises LogDirError if no file descriptor was free.
-
-    The directory would stay online then, and its other partitions would start empty, without their checkpoints.
-    """
-    failure = directory.fail(error)
-    if directory.failure is None:
-        raise LogDirError(f"could not load the logs in {directory.path}: {failure.message}")
 
 
 class Loading:
@@ -248,21 +133,21 @@ class Loading:
     def _load(self, plan: DirectoryPlan, name: str, parsed: PartitionName) -> None:
         directory, key = plan.directory, (parsed.topic, parsed.partition)
         path = f"{directory.path}/{name}"
-        if (
-            self._assigned_directory is not None
-            and self._assigned_directory(*key, topic_id_of(directory.disk, path)) is None
-        ):
+        topic_id = None if self._assigned_directory is None else topic_id_of(directory.disk, path)
+        if self._assigned_directory is not None and self._assigned_directory(*key, topic_id) is None:
             with self._lock:
                 self.strays.append((directory, name, parsed))
             return
+        is_checked = key not in plan.unchecked
         log = recovery.open_log(
             directory,
             path,
             *key,
             self._config_of(parsed.topic),
-            is_clean=plan.is_clean,
-            recovery_point=plan.recovery_points.get(key, 0),
-            log_start_offset=plan.log_starts.get(key, 0),
+            stored_topic_id=topic_id,
+            is_clean=plan.is_clean and is_checked,
+            recovery_point=plan.recovery_points.get(key, 0) if is_checked else 0,
+            log_start_offset=plan.log_starts.get(key, 0) if is_checked else 0,
             high_watermark=plan.high_watermarks.get(key, 0),
             cleaned_offset=plan.cleaned.get(key, 0),
         )

@@ -10,6 +10,7 @@ import json
 import logging
 import posixpath
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
@@ -58,6 +59,8 @@ class LogDir:
         self.flusher = flusher
         self.holds_partitions = True
         """False for a directory with only the metadata log."""
+        self.ignores_case = False
+        """Whether names that differ only in case are one file, as by default on macOS and Windows."""
         self.logs: dict[checkpoint.TopicPartition, PartitionLog] = {}
         """The partitions in it, including the new logs of those that move there. Maintained by `LogDirs`."""
         self.metadata_log: PartitionLog | None = None
@@ -69,6 +72,8 @@ class LogDir:
         self.producer_id_expiration_ms = 86_400_000
         """Producers are forgotten when their last record is older than this."""
         self._lock: Lock | None = None
+        self._made: list[str] = []
+        """The directory and those of its parents that `open` has created."""
         self._deletes: dict[int, tuple[list[str], Timer]] = {}
         self._delete_id = 0
 
@@ -86,8 +91,9 @@ class LogDir:
         """
         try:
             self._make()
-            self.disk.list_directory(self.path)
+            names = self.disk.list_directory(self.path)
             self._lock = self.disk.lock(f"{self.path}/{LOCK}")
+            self.ignores_case = LOCK.upper() not in names and self.disk.exists(f"{self.path}/{LOCK.upper()}")
         except LockedError as error:
             raise LogDirError(
                 f"{self.path} is in use by another Kafka or klamm node ({LOCK}: {error.strerror})"
@@ -97,7 +103,7 @@ class LogDir:
 
     def _make(self) -> None:
         """Create the directory and its parents, and sync the names of new ones, as it will hold synced files."""
-        missing = []
+        missing = self._made = []
         path = self.path.rstrip("/")
         while path and not self.disk.exists(path):
             missing.append(path)
@@ -113,7 +119,23 @@ class LogDir:
         self._deletes.clear()
         lock, self._lock = self._lock, None
         if lock is not None:
+            with suppress(OSError):
+                self._remove_if_unused()
             lock.release()
+
+    def _remove_if_unused(self) -> None:
+        """A refused start leaves no empty directory in the place of a missing one."""
+        for path in self._made:
+            if self.disk.list_directory(path) != ([LOCK] if path == self._made[0] else []):
+                return
+            self.disk.remove_tree(path)
+
+    def other_case_of(self, name: str) -> str | None:
+        """Another name in the directory that the file system takes for `name`. Raises OSError."""
+        if not self.ignores_case or not self.disk.exists(f"{self.path}/{name}"):
+            return None
+        others = (other for other in self.disk.list_directory(self.path) if other != name)
+        return next((other for other in others if other.lower() == name.lower()), None)
 
     def read_meta_properties(self) -> MetaProperties | None:
         """None if the directory is not formatted. Raises InvalidMetaProperties."""

@@ -22,13 +22,14 @@ from klamm.log.directory_choice import candidates
 from klamm.log.io_thread import Completion
 from klamm.log.leftovers import begin_delete
 from klamm.log.loaded_logs import LoadedLogs
-from klamm.log.loading import AssignedDirectory, Loading, Progress, plan_directories
+from klamm.log.loading import Loading, Progress
 from klamm.log.log_config import LogConfig
 from klamm.log.log_dir import UNKNOWN_BROKER_EPOCH, LogDir
 from klamm.log.log_dir_description import LogDirDescription
 from klamm.log.meta_properties import MetaProperties
 from klamm.log.partition_metadata import InconsistentTopicId
 from klamm.log.rounds import Rounds
+from klamm.log.survey import AssignedDirectory, Survey
 
 if TYPE_CHECKING:
     from klamm.log.compaction import Cleaner
@@ -79,6 +80,7 @@ class LogDirs(Directories):
         self._deleted = DeletedPartitions(self.directories)
         self._rounds = Rounds(self.logs, clock)
         self.metadata_log: PartitionLog | None = None
+        self._obsolete: set[str] = set()
         self.cleaner: Cleaner | None = None
         """Compacts these logs; closed with them."""
         self._clean_shutdowns = CleanShutdowns(self.directories)
@@ -115,28 +117,26 @@ class LogDirs(Directories):
         `config_of` returns the configuration of a topic by name. `progress(done, total)` may be called on any thread.
         `assigned_directory` decides which partitions the metadata has here; the others become strays.
         """
-        loading = self.begin_load(config_of, progress, assigned_directory)
+        loading = self.begin_load(self.survey(assigned_directory), config_of, progress)
         loading.run()
         self.finish_load(loading)
 
-    def begin_load(
-        self,
-        config_of: Callable[[str], LogConfig] | None = None,
-        progress: Progress | None = None,
-        assigned_directory: AssignedDirectory | None = None,
-    ) -> Loading:
-        """The first part of `load`. Call `run` of the result on any thread, and then `finish_load`."""
+    def survey(self, assigned_directory: AssignedDirectory | None = None) -> Survey:
+        """The first part of `load`, which changes no partition. Raises LogDirError."""
         is_clean = self.take_clean_shutdowns()
-        plans = plan_directories(
-            {directory: is_clean[directory.path] for directory in self.online},
-            self.directory_ids,
-            assigned_directory,
-            self.default_config.file_delete_delay_ms,
-        )
+        directories = {
+            directory: is_clean[directory.path] for directory in self.directories if directory.holds_partitions
+        }
+        return Survey(directories, self.directory_ids, assigned_directory)
+
+    def begin_load(
+        self, survey: Survey, config_of: Callable[[str], LogConfig] | None = None, progress: Progress | None = None
+    ) -> Loading:
+        """The second part of `load`. Call `run` of the result on any thread, and then `finish_load`."""
         return Loading(
-            plans,
+            survey.prepare(self.default_config.file_delete_delay_ms),
             config_of or (lambda _: self.default_config),
-            assigned_directory,
+            survey.assigned_directory,
             self.clock,
             threads_per_directory=self.recovery_threads_per_directory,
             progress=progress,
@@ -168,8 +168,14 @@ class LogDirs(Directories):
             is_clean=self.take_clean_shutdowns()[directory.path],
             recovery_point=directory.read_checkpoint(checkpoint.RECOVERY_POINT).get(key, 0),
             log_start_offset=directory.read_checkpoint(checkpoint.LOG_START_OFFSET).get(key, 0),
+            obsolete=self._obsolete,
         )
         return self.metadata_log
+
+    def remove_obsolete(self) -> None:
+        """Remove what `open_metadata_log` has left, as a refused start changes no file. Raises OSError."""
+        for path in sorted(self._obsolete):
+            self.disk.remove(path)
 
     # -- partitions --
 
@@ -209,6 +215,9 @@ class LogDirs(Directories):
             return log
         for directory in candidates(self, topic, partition, directory_id):
             try:
+                if (other := directory.other_case_of(f"{topic}-{partition}")) is not None:
+                    reason = f"{directory.path} ignores the case of names, and has {other}: delete one of the topics"
+                    raise KafkaError(errors.KAFKA_STORAGE_ERROR, reason)
                 self._deleted.settle_now(directory, (topic, partition))
                 log = recovery.open_log(
                     directory, f"{directory.path}/{topic}-{partition}", topic, partition, config, topic_id=topic_id
@@ -253,8 +262,8 @@ class LogDirs(Directories):
         directory.logs.pop((log.topic, log.partition), None)
         self._deleted.add(log)
         try:
+            log.close_files()  # first: a drive of Windows does not rename a directory with an open file
             begin_delete(directory, name, log.topic, log.partition, log.config.file_delete_delay_ms)
-            log.close_files()
         except OSError as error:
             raise directory.fail(error) from error
 
@@ -335,6 +344,13 @@ class LogDirs(Directories):
         return [LogDirDescription.of(directory, self.logs) for directory in directories]
 
     # -- stopping --
+
+    def close_unused(self) -> None:
+        """End a start that has appended nothing. Leaves all files as they were, as `close` would write indexes."""
+        if self.metadata_log is not None:
+            self.metadata_log.close_files()
+            self.metadata_log.log_dir.metadata_log = None
+        self.close()
 
     def close(self, broker_epoch: int = UNKNOWN_BROKER_EPOCH) -> None:
         """Shut down cleanly: wait for the threads, close all logs, write the checkpoints and release the locks.

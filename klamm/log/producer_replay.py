@@ -34,11 +34,14 @@ class Snapshots:
     """The snapshot files in a partition's directory, by offset.
 
     Producers are loaded only if their last record is newer than `forget_before_ms`, or if they have an open
-    transaction.
+    transaction. With `obsolete`, the paths of files to remove are collected there instead.
     """
 
-    def __init__(self, disk: Disk, directory: str, names: Iterable[str], forget_before_ms: int) -> None:
+    def __init__(
+        self, disk: Disk, directory: str, names: Iterable[str], forget_before_ms: int, obsolete: set[str] | None = None
+    ) -> None:
         self._disk = disk
+        self._obsolete = obsolete
         self._directory = directory
         self._forget_before_ms = forget_before_ms
         self._names = {
@@ -55,7 +58,8 @@ class Snapshots:
         return max(self._names, default=default)
 
     def _remove(self, offset: int) -> None:
-        self._disk.remove(f"{self._directory}/{self._names.pop(offset)}")
+        remove = self._disk.remove if self._obsolete is None else self._obsolete.add
+        remove(f"{self._directory}/{self._names.pop(offset)}")
 
     def keep_between(self, start: int, end: int) -> None:
         """Remove the snapshots up to `start`, as no records are left there, and those above `end`."""
@@ -91,6 +95,8 @@ class Snapshots:
     def write(self, offset: int, producers: ProducerState) -> None:
         """Write and sync the state at `offset`."""
         self._names[offset] = name = file_stem(offset) + SNAPSHOT_SUFFIX
+        if self._obsolete:
+            self._obsolete.discard(f"{self._directory}/{name}")
         self._disk.write_atomic(f"{self._directory}/{name}", producer_snapshot.encode(producers.producers.values()))
 
 

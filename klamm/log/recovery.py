@@ -56,26 +56,29 @@ def open_log(
     config: LogConfig,
     *,
     topic_id: bytes | None = None,
+    stored_topic_id: bytes | None = None,
     is_clean: bool = False,
     recovery_point: int = 0,
     log_start_offset: int = 0,
     high_watermark: int = 0,
     cleaned_offset: int = 0,
+    obsolete: set[str] | None = None,
 ) -> PartitionLog:
     """Open the log in `directory` (a path), and create it if it is missing. Raises OSError, InconsistentTopicId.
 
     `is_clean`: the last shutdown was clean. The offsets are those of the checkpoints, 0 if there are none; records
     below `cleaned_offset` were compacted. If `partition.metadata` is missing, `topic_id` is written to it on the
-    flusher; otherwise it must match.
+    flusher; otherwise it must match. `stored_topic_id` is that of the file, if the caller has read it. `obsolete` gets
+    the paths of producer snapshots, for the caller to remove.
     """
     disk = log_dir.disk
-    disk.make_directory(directory)
-    known_topic_id = partition_metadata.read_topic_id(disk, f"{directory}/{partition_metadata.FILE}")
+    if stored_topic_id is None:
+        disk.make_directory(directory)
+        stored_topic_id = partition_metadata.read_topic_id(disk, f"{directory}/{partition_metadata.FILE}")
     now_ms = log_dir.clock.time_ms()
     forget_before_ms = now_ms - log_dir.producer_id_expiration_ms
-    found = _load(
-        disk, directory, config, is_clean, recovery_point, log_start_offset, cleaned_offset, now_ms, forget_before_ms
-    )
+    offsets = recovery_point, log_start_offset, cleaned_offset
+    found = _load(disk, directory, config, is_clean, *offsets, now_ms, forget_before_ms, obsolete)
     segments = found.segments
     is_new = found.end_offset == segments[0].base_offset
     log = PartitionLog(
@@ -83,7 +86,7 @@ def open_log(
         directory,
         topic,
         partition,
-        known_topic_id,
+        stored_topic_id,
         config,
         Segments(segments),
         epochs=found.epochs,
@@ -125,10 +128,11 @@ def _load(
     cleaned_offset: int,
     now_ms: int,
     forget_before_ms: int,
+    obsolete: set[str] | None,
 ) -> _Found:
     names = _clear(disk, directory)
     segments = _find_segments(disk, directory, names, config, now_ms)
-    snapshots = Snapshots(disk, directory, names, forget_before_ms)
+    snapshots = Snapshots(disk, directory, names, forget_before_ms, obsolete)
     producers = ProducerState()
     unread = len(segments) if is_clean else _first_to_read(segments, recovery_point)
     is_read = unread < len(segments)

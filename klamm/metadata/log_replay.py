@@ -104,8 +104,8 @@ def log_batches(log: PartitionLog, offset: int) -> Iterable[records.Batch]:
 class ReplayedLog(NamedTuple):
     """The metadata on disk. `snapshots`: sizes in bytes by id, oldest first.
 
-    `replay` contains what is known to be committed: the newest snapshot and, if this replica is the only voter
-    (`is_whole`), the whole log.
+    `replay` contains what is known to be committed: the newest snapshot and, if this replica is the only voter at the
+    end of the log (`is_whole`), the whole log.
     """
 
     replay: LogReplay
@@ -150,12 +150,18 @@ def replay_log(log: PartitionLog, disk: Disk, history: QuorumHistory, node_id: i
         size_bytes += batch.size_bytes
         if batch.is_control:
             history.add(control for control in quorum_records(batch) if control[0] >= start)
-            if is_whole and not history.voters.is_only(node_id, directory_id):
-                # With other voters, the records in the log are not necessarily committed.
-                is_whole, replay = False, LogReplay()
-                if newest is not None:
-                    replay.load_snapshot(names[-1], newest)
+            is_whole = is_whole and history.voters.is_only(node_id, directory_id)
         if is_whole:
             replay.add_batch(batch)
+    if not is_whole and history.voters.is_only(node_id, directory_id):
+        # The other voters were removed again: this one commits its whole log when it elects itself.
+        is_whole = True
+        for batch in log_batches(log, replay.offset + 1):
+            replay.add_batch(batch)
+    elif not is_whole and replay.offset >= start:
+        # With other voters, the records in the log are not necessarily committed.
+        replay = LogReplay()
+        if newest is not None:
+            replay.load_snapshot(names[-1], newest)
     sizes = {name: disk.size(f"{log.directory}/{file_name(name)}") for name in names}
     return ReplayedLog(replay, is_whole, sizes, size_bytes)

@@ -139,6 +139,7 @@ class MetadataNode:
         replayed, self._replayed = self._replayed, None
         log = self._log_dirs.metadata_log
         assert replayed is not None and log is not None
+        self._log_dirs.remove_obsolete()
         raft = create_raft(self.storage, self._settings, log, self._history, replayed.snapshots, self._entropy)
         self.log = MetadataLog(log, raft, self._clock, self._fail)
         if not self.is_alone:

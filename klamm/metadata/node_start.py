@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.metadata_records import FeatureLevelRecord
 from klamm.kproto.schema import Message
+from klamm.log import checkpoint
 from klamm.metadata import features
 from klamm.metadata.controller.delegation_tokens import TokenSettings
 from klamm.metadata.controller.elections import ElectionSettings
@@ -26,15 +27,19 @@ from klamm.metadata.raft.voters import Voter, VoterEndpoint
 from klamm.metadata.snapshot_file import BOOTSTRAP_FILE, decode_snapshot
 from klamm.metadata.snapshots import SnapshotSettings
 from klamm.metadata.storage_format import (
+    METADATA_PARTITION_DIR,
     Storage,
     StorageError,
     bootstrap_records,
     bootstrap_snapshot,
+    has_metadata,
     metadata_directory,
+    partitions_in,
 )
 from klamm.request import LOOPBACK
 
 if TYPE_CHECKING:
+    from klamm.log.log_dir import LogDir
     from klamm.log.log_dirs import LogDirs
     from klamm.log.partition_log import PartitionLog
     from klamm.seams import Entropy
@@ -69,6 +74,8 @@ class MetadataSettings(NamedTuple):
 def read_log(storage: Storage, settings: MetadataSettings, log_dirs: LogDirs, history: QuorumHistory) -> ReplayedLog:
     """Open and read the metadata log. `history` gets its voters. Raises StorageError, ProtocolError."""
     directory = metadata_directory(log_dirs, settings.metadata_dir)
+    if not has_metadata(directory):
+        _check_empty_log(storage, settings, log_dirs, directory)
     log = log_dirs.open_metadata_log(metadata_log_config(settings.segment_bytes, settings.segment_ms), directory)
     try:
         replayed = replay_log(log, log_dirs.disk, history, storage.node_id, storage.directory_id)
@@ -76,14 +83,37 @@ def read_log(storage: Storage, settings: MetadataSettings, log_dirs: LogDirs, hi
         reason = error if isinstance(error, OSError) else log.log_dir.reason
         raise StorageError(f"cannot read the metadata log in {log.directory}: {reason}") from None
     if not history.voters.voters and not _has_other_servers(settings):
-        raise StorageError(
-            f"{directory.path} contains no voters of the metadata quorum, and no other controller is configured. "
-            "If the metadata log is in another directory, add that to log.dirs or set metadata.log.dir. "
-            "If it was formatted for static voters, set controller.quorum.voters to the same value as then; for a "
-            f"single node that is controller.quorum.voters={storage.node_id}@localhost:9093, with the port of its "
-            "controller listener"
-        )
+        raise StorageError(_no_voters(storage, directory))
     return replayed
+
+
+def _check_empty_log(storage: Storage, settings: MetadataSettings, log_dirs: LogDirs, directory: LogDir) -> None:
+    """Raises StorageError, before the log is created, if no other controller can fill it and it must not be empty."""
+    voter_ids = [voter.node_id for voter in settings.static_voters]
+    if voter_ids != [storage.node_id] and (voter_ids or _has_other_servers(settings)):
+        return
+    path = f"{directory.path}/{METADATA_PARTITION_DIR}"
+    for other in log_dirs.healthy:
+        # Kafka creates empty checkpoints before it has metadata.
+        recovery_points = f"{other.path}/{checkpoint.RECOVERY_POINT}"
+        if partitions_in(other) or (other.disk.exists(recovery_points) and other.disk.size(recovery_points)):
+            raise StorageError(
+                f"the metadata log {path} is missing or empty, but {other.path} has data of an earlier start. If the "
+                "log is in another directory, set metadata.log.dir and log.dirs as before; otherwise restore it. To "
+                "begin again without the data, move all log.dirs elsewhere"
+            )
+    if not voter_ids and not log_dirs.disk.exists(path):
+        raise StorageError(_no_voters(storage, directory))
+
+
+def _no_voters(storage: Storage, directory: LogDir) -> str:
+    return (
+        f"{directory.path} contains no voters of the metadata quorum, and no other controller is configured. "
+        "If the metadata log is in another directory, add that to log.dirs or set metadata.log.dir. "
+        "If it was formatted for static voters, set controller.quorum.voters to the same value as then; for a "
+        f"single node that is controller.quorum.voters={storage.node_id}@localhost:9093, with the port of its "
+        "controller listener"
+    )
 
 
 def _has_other_servers(settings: MetadataSettings) -> bool:

@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from klamm.kproto import records
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.uuids import uuid_text
+from klamm.log.checkpoint import RECOVERY_POINT
+from klamm.log.dir_checkpoints import METADATA_TOPIC
 from klamm.log.dump.batch_walk import BatchAt, walk
 from klamm.log.dump.data_files import partition_name
 from klamm.log.segment_names import LOG_SUFFIX
@@ -20,6 +22,7 @@ from klamm.metadata.log_replay import LogReplay
 from klamm.metadata.raft import election_state
 from klamm.metadata.raft.election_state import InvalidQuorumState
 from klamm.metadata.raft.history import QuorumHistory, quorum_records
+from klamm.metadata.raft.log_index import BOOTSTRAP_SNAPSHOT_ID
 from klamm.metadata.raft.voters import VoterSet
 from klamm.metadata.snapshot_file import BOOTSTRAP_FILE, decode_snapshot, file_name, find_snapshots
 from klamm.metadata.storage_format import METADATA_PARTITION_DIR
@@ -49,6 +52,8 @@ def check_storage(disk: Disk, directories: Sequence[DirectoryChecked], report: R
     """Compare the directories of one node with each other and with its metadata. Raises OSError."""
     _check_identities(directories, report)
     home = next((d for d in directories if METADATA_PARTITION_DIR in d.partitions), None)
+    if home is None or not (home.partitions[METADATA_PARTITION_DIR].end_offset or _has_snapshot(disk, home)):
+        _check_missing_log(directories, home, report)
     if home is None:
         return StorageChecked(None, [])
     bad = _check_snapshots(disk, home, report)
@@ -63,6 +68,19 @@ def check_storage(disk: Disk, directories: Sequence[DirectoryChecked], report: R
     _check_replicas(directories, image, report)
     path = f"{home.path}/{METADATA_PARTITION_DIR}/{election_state.FILE}"
     return StorageChecked(image, bad, path if is_bad else None, replay.epoch, history.kraft_version, history.voters)
+
+
+def _has_snapshot(disk: Disk, home: DirectoryChecked) -> bool:
+    return any(each != BOOTSTRAP_SNAPSHOT_ID for each in find_snapshots(disk, f"{home.path}/{METADATA_PARTITION_DIR}"))
+
+
+def _check_missing_log(directories: Sequence[DirectoryChecked], home: DirectoryChecked | None, report: Report) -> None:
+    """Report a metadata log without records that has had some. It may also be in a directory that was not given."""
+    for directory in directories:
+        was_here = directory.checkpoints.get(RECOVERY_POINT, {}).get((METADATA_TOPIC, 0), 0) > 0
+        if was_here or (directory is home and len(directory.partitions) > 1):
+            path, recovery = f"{directory.path}/{METADATA_PARTITION_DIR}", "fetched from other controllers, or refused"
+            report(Finding(ERROR, "missing_metadata_log", path, "the metadata log is missing or empty", recovery))
 
 
 def _check_identities(directories: Sequence[DirectoryChecked], report: Report) -> None:
@@ -209,5 +227,6 @@ def _check_replicas(directories: Sequence[DirectoryChecked], image: MetadataImag
                 if name not in home.partitions:
                     elsewhere = next((d.path for d in directories if name in d.partitions), None)
                     message = f"the replica is in {elsewhere}" if elsewhere else "the replica is missing"
-                    recovery = "the metadata is corrected" if elsewhere else "an empty log is created"
+                    lost = "fetched again" if len(partition.replicas) > 1 else "refused if it has had records"
+                    recovery = "the metadata is corrected" if elsewhere else lost
                     report(Finding(WARNING, "missing_partition", f"{home.path}/{name}", message, recovery))

@@ -18,10 +18,11 @@ from klamm.log.leftovers import parse_name
 from klamm.log.log_dir import LogDir
 from klamm.log.log_dirs import LogDirs
 from klamm.log.meta_properties import MetaProperties
+from klamm.log.survey import has_records
 from klamm.metadata import features
 from klamm.metadata.raft.log_index import BOOTSTRAP_SNAPSHOT_ID
 from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
-from klamm.metadata.snapshot_file import BOOTSTRAP_FILE, encode_snapshot, file_name
+from klamm.metadata.snapshot_file import BOOTSTRAP_FILE, encode_snapshot, file_name, find_snapshots
 
 METADATA_PARTITION_DIR = "__cluster_metadata-0"
 
@@ -60,6 +61,8 @@ class FormatOptions(NamedTuple):
     initial_voters: VoterSet = VoterSet(())
     is_only_voter: bool = False
     has_static_voters: bool = False
+    is_adding_later: bool = False
+    """New directories beside formatted ones are left to `LogDirs.format`, unless they are for the metadata log."""
     more_records: tuple[Message, ...] = ()
     """Records of a new cluster besides its levels, such as SCRAM credentials."""
 
@@ -108,29 +111,31 @@ def _format_missing(log_dirs: LogDirs, existing: MetaProperties | None, options:
             )
         if options.cluster_id not in (None, existing.cluster_id):
             raise StorageError(f"log.dirs belong to cluster {existing.cluster_id}, not to {options.cluster_id}")
-        starts_quorum = options.is_standalone or options.is_only_voter or options.initial_voters.voters
-        if metadata_dir.path not in log_dirs.directory_ids and starts_quorum:
-            # A new quorum would not know the partitions in the other directories.
-            raise StorageError(
-                f"{metadata_dir.path}, the directory of the metadata log, is empty, but other log.dirs have data. "
-                "Restore it. If other controllers have the metadata, set controller.quorum.bootstrap.servers"
-            )
     for directory in log_dirs.healthy:
         misplaced = f"{directory.path}/{METADATA_PARTITION_DIR}"
-        if directory is not metadata_dir and log_dirs.disk.exists(misplaced):
+        if directory is metadata_dir or not log_dirs.disk.exists(misplaced):
+            continue
+        # A start of an earlier version without metadata.log.dir has left an empty log.
+        if has_metadata(directory) or find_snapshots(log_dirs.disk, misplaced) or not has_metadata(metadata_dir):
             raise StorageError(
                 f"{misplaced} exists, but the directory of the metadata log is {metadata_dir.path}: set "
                 f"metadata.log.dir={directory.path}"
             )
+    starts_quorum = options.is_standalone or options.is_only_voter or options.initial_voters.voters
+    if existing is not None and metadata_dir.path not in log_dirs.directory_ids and starts_quorum:
+        # A new quorum would not know the partitions in the other directories.
+        raise StorageError(
+            f"{metadata_dir.path}, the directory of the metadata log, is empty, but other log.dirs have data. Restore "
+            "it, or set metadata.log.dir and log.dirs as before. If other controllers have the metadata, set "
+            "controller.quorum.bootstrap.servers. To begin again without the data, move all log.dirs elsewhere"
+        )
     cluster_id = existing.cluster_id if existing else options.cluster_id or uuid_text(log_dirs.entropy.uuid())
     ids = log_dirs.directory_ids
     for directory in log_dirs.healthy:
-        if directory.path not in ids and (names := _partitions_in(directory)):
-            raise StorageError(
-                f"{directory.path} contains data ({names[0]}) but no meta.properties, so its node is unknown: restore "
-                "that file, or remove the directory from log.dirs"
-            )
-    new_ids = {d.path: log_dirs.entropy.uuid() for d in log_dirs.healthy if d.path not in ids}
+        if directory.path not in ids and (names := partitions_in(directory)):
+            raise StorageError(_not_formatted(directory, names))
+    now = [metadata_dir] if existing is not None and options.is_adding_later else log_dirs.healthy
+    new_ids = {d.path: log_dirs.entropy.uuid() for d in now if d.path not in ids}
     if metadata_dir.path in new_ids:
         own = options.initial_voters.voter(options.node_id)
         if own is not None:
@@ -144,6 +149,27 @@ def _format_missing(log_dirs: LogDirs, existing: MetaProperties | None, options:
     return Storage(cluster_id, options.node_id, ids[metadata_dir.path], existing is None)
 
 
+def _not_formatted(directory: LogDir, names: list[str]) -> str:
+    """Why a directory with subdirectories that look like partitions cannot be used."""
+    if all(name.startswith("node-") for name in names):
+        return (
+            f"{directory.path} contains the nodes of a cluster ({', '.join(names)}) and no meta.properties: start it "
+            "as before, with --brokers or Cluster(brokers=...), or use another directory"
+        )
+    return (
+        f"{directory.path} contains data ({names[0]}) but no meta.properties, so its node is unknown: restore that "
+        "file, or remove the directory from log.dirs"
+    )
+
+
+def has_metadata(directory: LogDir) -> bool:
+    """Whether a directory has a metadata log with records, or a snapshot of one. Raises OSError."""
+    disk, path = directory.disk, f"{directory.path}/{METADATA_PARTITION_DIR}"
+    if not disk.is_directory(path):
+        return False
+    return has_records(disk, path) or any(each != BOOTSTRAP_SNAPSHOT_ID for each in find_snapshots(disk, path))
+
+
 def _first_voters(options: FormatOptions, own: Voter | None, directory_id: bytes) -> VoterSet | None:
     """The voter set for this node's disk; None if it gets the voters from other controllers or the configuration."""
     if options.initial_voters.voters:
@@ -153,7 +179,7 @@ def _first_voters(options: FormatOptions, own: Voter | None, directory_id: bytes
     return VoterSet((Voter(options.node_id, directory_id, options.controller_endpoints),))
 
 
-def _partitions_in(directory: LogDir) -> list[str]:
+def partitions_in(directory: LogDir) -> list[str]:
     """The partitions in a directory, except the metadata log, which an interrupted format may have left.
 
     Raises OSError.

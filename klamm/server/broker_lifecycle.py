@@ -16,6 +16,8 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.broker_heartbeat import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 from klamm.kproto.messages.broker_registration import BrokerRegistrationRequest, BrokerRegistrationResponse
 from klamm.metadata import features
+from klamm.metadata.controller.topic_names import IGNORES_CASE
+from klamm.metadata.image.cluster import VersionRange
 
 if TYPE_CHECKING:
     from klamm.log.log_dirs import LogDirs
@@ -87,6 +89,9 @@ class BrokerLifecycle:
     async def register(self, listeners: Sequence[Endpoint], rack: str | None = None) -> None:
         """Register this broker, still fenced. Raises KafkaError if the controller refuses it."""
         row = BrokerRegistrationRequest
+        supported = dict(features.SUPPORTED)
+        if any(directory.ignores_case for directory in self._log_dirs.online):
+            supported[IGNORES_CASE] = VersionRange(0, 1)
         request = row(
             broker_id=self._metadata.storage.node_id,
             cluster_id=self._metadata.storage.cluster_id,
@@ -97,7 +102,7 @@ class BrokerLifecycle:
             ],
             features=[
                 row.Feature(name=name, min_supported_version=r.min_version, max_supported_version=r.max_version)
-                for name, r in features.SUPPORTED.items()
+                for name, r in supported.items()
             ],
             rack=rack,
             log_dirs=self._log_dirs.registered_ids,
@@ -120,7 +125,7 @@ class BrokerLifecycle:
                 if error.code in _FINAL or left_ms <= _REGISTRATION_RETRY_MS:
                     raise
                 _logger.info("registration failed, retrying: %s", error)
-            await self._pause(_REGISTRATION_RETRY_MS)
+            await self.pause(_REGISTRATION_RETRY_MS)
 
     def _reason(self, code: int) -> str | None:
         """Why the controller has refused this broker, if its metadata shows it: the response has only the code."""
@@ -129,7 +134,7 @@ class BrokerLifecycle:
     async def unfence(self) -> None:
         """Have this broker unfenced, so that it can lead partitions. Returns when the controller has done it."""
         while self.applied_offset() < self.broker_epoch:
-            await self._pause(_CATCHING_UP_MS)
+            await self.pause(_CATCHING_UP_MS)
         await self.before_unfencing()
         while self._is_fenced:
             try:
@@ -137,10 +142,10 @@ class BrokerLifecycle:
                 self._is_fenced = response.is_fenced
             except KafkaError as error:
                 _logger.warning("this broker is still fenced, retrying: %s", error)
-                await self._pause(_REGISTRATION_RETRY_MS)
+                await self.pause(_REGISTRATION_RETRY_MS)
             else:
                 if self._is_fenced:
-                    await self._pause(_CATCHING_UP_MS)
+                    await self.pause(_CATCHING_UP_MS)
         self._schedule(self._heartbeat_ms)
 
     # -- heartbeats --
@@ -197,7 +202,7 @@ class BrokerLifecycle:
             response = await self._send(self._heartbeat(want_shut_down=True), _SHUTDOWN_REQUEST_MS)
             if response.should_shut_down:
                 return
-            await self._pause(0 if self._metadata.is_alone else _SHUTDOWN_MS)
+            await self.pause(0 if self._metadata.is_alone else _SHUTDOWN_MS)
         message = f"the controller has not approved the shutdown within {_SHUTDOWN_MS_MAX / 1000:.0f} s"
         raise KafkaError(errors.REQUEST_TIMED_OUT, message)
 
@@ -229,7 +234,7 @@ class BrokerLifecycle:
             raise KafkaError(response.error_code)
         return response
 
-    async def _pause(self, delay_ms: float) -> None:
+    async def pause(self, delay_ms: float) -> None:
         over: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._clock.call_later(delay_ms, lambda: None if over.done() else over.set_result(None))
         await over

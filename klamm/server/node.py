@@ -34,6 +34,7 @@ from klamm.server.config.node_settings import controller_endpoints, is_standalon
 from klamm.server.config.settings import Settings
 from klamm.server.controller_registrar import ControllerRegistrar
 from klamm.server.log_directories import LogDirectories
+from klamm.server.lost_data import LostData
 from klamm.server.network.broker_channels import RestartedBrokers
 from klamm.server.network.node_listeners import NodeListeners
 from klamm.server.periodic_work import PeriodicWork
@@ -48,7 +49,6 @@ if TYPE_CHECKING:
     from klamm.log.loading import Loading, Progress
     from klamm.log.log_config import LogConfig
     from klamm.server.broker import Broker
-    from klamm.server.broker_lifecycle import BrokerLifecycle
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.replication.partition import Partition
     from klamm.server.service import Service
@@ -90,7 +90,7 @@ class Node:
         self._optional_services = optional_services
         self._listeners: NodeListeners | None = None
         self._is_broker, self._is_controller = "broker" in config.roles, "controller" in config.roles
-        self._is_open = self._has_metadata = self._has_left = False
+        self._is_open = self._is_writing = self._has_metadata = self._has_left = False
         self._services: list[Service] = []
         self._started: list[Service] = []
         self._registrar: ControllerRegistrar | None = None
@@ -134,8 +134,10 @@ class Node:
             if self._has_metadata:
                 self._leave_cluster()
                 self.metadata.close()
-            if self._is_open:
+            if self._is_writing:
                 self.log_dirs.close()
+            elif self._is_open:
+                self.log_dirs.close_unused()
             if self._is_interrupted and isinstance(error, asyncio.CancelledError):
                 assert task is not None
                 if task.uncancel() == 0:  # otherwise the caller has cancelled the start, too
@@ -150,7 +152,7 @@ class Node:
     def _delay_reason(self) -> str:
         """Why the start takes long; empty if unknown."""
         has_quorum = not self._has_metadata or self.metadata.is_alone or self.metadata.controller_id >= 0
-        return "" if has_quorum else no_leader(self.config)
+        return "" if has_quorum else no_leader(self.config, self.metadata.log.raft.history.voters.ids)
 
     def _open_log_dirs(self) -> LogDirs:
         return LogDirs(
@@ -174,6 +176,7 @@ class Node:
             metadata_dir=config.metadata_log_dir,
             is_only_voter=config.quorum_voters.keys() == {config.node_id},
             has_static_voters=bool(config.quorum_voters),
+            is_adding_later=self._is_broker,
         )
         storage = open_storage(log_dirs, options)
         self._is_open = True
@@ -201,18 +204,27 @@ class Node:
         if self._is_controller and (ports := await self._open_for_controllers(with_fixed_ports=False)):
             # Other nodes learn these ports from the quorum, so no request can arrive before the quorum has started.
             self.metadata.announce(controller_endpoints(config, ports))
-        if self.metadata.is_alone and self._is_broker:
-            await self._load(log_dirs)
+        lost = LostData(self.broker) if self._is_broker else None
+        is_alone = self.metadata.is_alone  # then its log has the complete metadata
+        if lost is not None and is_alone:
+            await self._load(log_dirs, lost)
+        elif lost is not None:
+            lost.accept_if_new()
+        self._is_writing = True
         await self.metadata.start()
         self._has_metadata = True
         if self._is_controller:
             await self._open_for_controllers(with_fixed_ports=True)
             if not self.metadata.is_alone:
                 self._registrar = ControllerRegistrar(self.metadata, self.broker.controller, self.clock)
-        if self._is_broker and not self.metadata.is_alone:
+        if lost is not None and not is_alone:
             await self.metadata.caught_up()
-            await self._load(log_dirs)
+            await self._load(log_dirs, lost)
+        if lost is not None:
+            await self._register(lost)
         await self._start_services()
+        if lost is not None:
+            lost.finish()
 
     def _new_services(self, listeners: NodeListeners) -> list[Service]:
         """Every subsystem of this node, in the order in which they start."""
@@ -239,8 +251,6 @@ class Node:
 
     async def _start_services(self) -> None:
         lifecycle = self.broker.lifecycle
-        if lifecycle is not None:
-            await self._register(lifecycle)
         for service in self._services:
             self._started.append(service)
             await service.start(self.metadata.image)
@@ -249,16 +259,19 @@ class Node:
         for service in self._services:
             await service.open()
 
-    async def _register(self, lifecycle: BrokerLifecycle) -> None:
-        assert self._listeners is not None
+    async def _register(self, lost: LostData) -> None:
+        lifecycle = self.broker.lifecycle
+        assert self._listeners is not None and lifecycle is not None
         addresses = await self._listeners.bind_for_clients()
         rack = self.config.get("broker.rack")
         await lifecycle.register(addresses, None if rack is None else str(rack))
         # Until the broker has read its own registration, the metadata may describe it as it was before a crash.
         await self.metadata.reached(lifecycle.broker_epoch)
+        await lost.report(lifecycle)
+        lost.settle()
         self.bootstrap_servers = address_text(addresses[0].host, addresses[0].port)
 
-    async def _load(self, log_dirs: LogDirs) -> None:
+    async def _load(self, log_dirs: LogDirs, lost: LostData) -> None:
         """Open all partitions, off the event loop: a long recovery can be interrupted."""
         image, node_id = self.metadata.image, self.node_id
         configs: dict[str, LogConfig] = {}
@@ -272,12 +285,16 @@ class Node:
             # A log without a topic id is identified by its name. Kafka treats it as a stray log; klamm may acknowledge
             # the first records before the id is in the file.
             known = image.topics.by_name.get(topic) if topic_id is None else image.topics.by_id.get(topic_id)
-            registration = None if known is None else known.partitions.get(index)
+            registration = None if known is None or known.name != topic else known.partitions.get(index)
             if registration is None or node_id not in registration.replicas:
                 return None
             return registration.directory(node_id)
 
-        self._loading = log_dirs.begin_load(config_of, self._progress, belongs)
+        survey = log_dirs.survey(belongs)
+        lost.check(survey)
+        self._is_writing = True
+        log_dirs.format(self.broker.cluster_id, node_id)
+        self._loading = log_dirs.begin_load(survey, config_of, self._progress)
         loaded = Completion()
         log_dirs.flusher.submit(self._loading.run, loaded.finish)
         await loaded

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -34,10 +34,12 @@ class StartWatch:
         self._timer.cancel()
 
 
-def no_leader(config: BrokerConfig) -> str:
+def no_leader(config: BrokerConfig, voter_ids: Sequence[int] = ()) -> str:
     """The reason while the quorum has no leader, with the command that may be missing."""
     servers = config.quorum_bootstrap_servers or tuple(config.quorum_voters.values())
     text = f"no leader of the metadata quorum is known at {', '.join(f'{s.host}:{s.port}' for s in servers)}"
-    if "controller" in config.roles and not config.quorum_voters:
+    if len(voter_ids) > 1:
+        text += f"; a majority of the controllers {', '.join(map(str, voter_ids))} must be running"
+    elif "controller" in config.roles and not voter_ids and not config.quorum_voters:
         text += "; the controllers of a new cluster must be formatted first: klamm format --initial-controllers"
     return text

@@ -175,7 +175,7 @@ def test_no_further_log_once_it_is_stopped(lab: Any) -> None:
     dirs = lab.dirs("/data")
     dirs.open()
     done: list[int] = []
-    loading = dirs.begin_load(progress=lambda n, _: (done.append(n), loading.stop() if n == 2 else None))
+    loading = dirs.begin_load(dirs.survey(), progress=lambda n, _: (done.append(n), loading.stop() if n == 2 else None))
     loading.run()
     assert done == [1, 2] and len(loading.logs) == 2
 

@@ -115,11 +115,12 @@ def test_static_voters_are_not_in_the_snapshot(lab: Any, dirs: Any) -> None:
     [
         (FormatOptions(2), ("/a",), "belong to node 1, but node.id=2 is configured"),
         (FormatOptions(1, "other"), ("/a",), "belong to cluster .*, not to other"),
-        (FormatOptions(1, metadata_dir="/b"), ("/a", "/b"), "/b, the directory of the metadata log, is empty"),
+        (FormatOptions(1, metadata_dir="/b"), ("/a", "/b"), "set metadata.log.dir=/a"),
+        (FormatOptions(1), ("/b", "/a"), "set metadata.log.dir=/a"),
         (
             FormatOptions(1, metadata_dir="/b", is_standalone=False, is_only_voter=True),
             ("/a", "/b"),
-            "/b, the directory of the metadata log, is empty",
+            "set metadata.log.dir=/a",
         ),
         (FormatOptions(1, metadata_dir="/c"), ("/a", "/b"), "metadata.log.dir=/c is not one of log.dirs: /a, /b"),
     ],

@@ -57,7 +57,7 @@ class Controller:
 
 def lifecycle(controller: Controller) -> BrokerLifecycle:
     metadata: Any = SimpleNamespace(storage=SimpleNamespace(node_id=2, cluster_id="c"))
-    log_dirs: Any = SimpleNamespace(registered_ids=[], previous_broker_epoch=-1)
+    log_dirs: Any = SimpleNamespace(online=[], registered_ids=[], previous_broker_epoch=-1)
     clock: Any = controller.clock
     return BrokerLifecycle(
         controller,

@@ -10,6 +10,7 @@ import pytest
 from klamm.log.memory_disk import MemoryDisk
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
+from klamm.server.start_watch import no_leader
 from tests.clock import FakeClock
 
 
@@ -35,3 +36,9 @@ async def test_a_controller_without_a_quorum(caplog: pytest.LogCaptureFixture) -
     (message,) = {record.getMessage() for record in caplog.records if "still starting" in record.message}
     assert "127.0.0.1:1" in message
     assert "klamm format" in message
+
+
+def test_one_of_several_voters_is_not_told_to_format() -> None:
+    settings = {"listeners": "PLAINTEXT://127.0.0.1:0", "controller.quorum.bootstrap.servers": "127.0.0.1:1"}
+    message = no_leader(BrokerConfig.load(profile="test", overrides=settings), [1, 2, 3])
+    assert "a majority of the controllers 1, 2, 3 must be running" in message and "format" not in message

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from klamm.kproto.metadata_records import PartitionChangeRecord
-from klamm.kproto.uuids import UNASSIGNED_DIR
+from klamm.kproto.uuids import LOST_DIR, UNASSIGNED_DIR
 from klamm.metadata.controller.partition_change import Election, ElectionRules, Target, change_partition
 from klamm.metadata.image.image import BROKER_RESOURCE, TOPIC_RESOURCE, MetadataImage
 from klamm.metadata.image.partition import PartitionRegistration
@@ -79,29 +79,46 @@ class Leadership:
     def after_assignment(
         self, topic_id: bytes, partition_id: int, broker_id: int, directory: bytes
     ) -> PartitionChangeRecord | None:
-        """Store that the broker's replica is in `directory`. Returns None without a change."""
+        """Store that the broker's replica is in `directory`. Returns None without a change.
+
+        With LOST_DIR the replica has no records, and leaves the ELR. In Kafka it stays there, and later leads with
+        an empty log, to which the others truncate theirs.
+        """
         topic = self._state().topics.by_id[topic_id]
         partition = topic.partitions[partition_id]
         rules = self.rules_of(topic)(partition)._replace(election=Election.ONLINE)
-        last = self._last_known_leader(partition, broker_id, rules)
-        known = partition if last is None else partition._replace(last_known_elr=(last,))
-        record = change_partition(known, topic_id, partition_id, rules, Target(directories={broker_id: directory}))
-        if record is not None and last is not None and record.last_known_elr is None:
-            record.last_known_elr = [last]
+        target = Target(directories={broker_id: directory})
+        if directory == LOST_DIR:
+            target = target._replace(unclean_shutdown=broker_id)
+        heir = self._heir(partition, broker_id, directory, rules)
+        if heir is None:
+            return change_partition(partition, topic_id, partition_id, rules, target)
+        if not rules.elr_enabled:
+            return change_partition(partition, topic_id, partition_id, rules, target._replace(isr=(heir,)))
+        record = change_partition(partition._replace(last_known_elr=(heir,)), topic_id, partition_id, rules, target)
+        if record is not None and record.last_known_elr is None:
+            record.last_known_elr = [heir]
         return record
 
-    def _last_known_leader(self, partition: PartitionRegistration, broker_id: int, rules: ElectionRules) -> int | None:
-        """The new last known leader if `broker_id` was it and its replica had to start again empty; else None.
-
-        Its disk was replaced, so every other replica has more records. In Kafka it could lead with an empty log.
-        """
-        others = [replica for replica in partition.replicas if replica != broker_id]
-        if partition.has_leader or partition.last_known_elr != (broker_id,) or not others:
+    def _heir(
+        self, partition: PartitionRegistration, broker_id: int, directory: bytes, rules: ElectionRules
+    ) -> int | None:
+        """The replica for which a partition without a leader waits from now on, if the last leader has lost its log."""
+        last = partition.last_known_elr if rules.elr_enabled else partition.isr
+        if partition.has_leader or len(last) != 1 or last[0] not in partition.replicas:
             return None
+        if directory != LOST_DIR and partition.directory(last[0]) == LOST_DIR:
+            return broker_id  # all replicas were lost, and this is the first that is back
+        # Kafka's brokers report no lost replicas, only the new directory after a disk was replaced.
         broker = self._state().cluster.brokers.get(broker_id)
-        if broker is None or broker.has_online_directory(partition.directory(broker_id)):
+        is_replaced = broker is not None and not broker.has_online_directory(partition.directory(broker_id))
+        if last[0] != broker_id or not (directory == LOST_DIR or (is_replaced and rules.elr_enabled)):
             return None
-        return next(filter(rules.is_alive, others), others[0])
+        others = [
+            other for other in partition.replicas if other != broker_id and partition.directory(other) != LOST_DIR
+        ]
+        eligible = [other for other in others if other in partition.elr] or others
+        return next(filter(rules.is_alive, eligible), eligible[0]) if eligible else None
 
     def after_unclean_shutdown(self, broker_id: int) -> list[PartitionChangeRecord]:
         """Remove the broker from every ISR and ELR: without a clean shutdown it may lack records."""

@@ -1,14 +1,22 @@
 """Checks topic names, and finds names that collide.
 
-'.' and '_' become the same character in metric names, so two topics must not differ only in them.
+'.' and '_' become the same character in metric names, so two topics must not differ only in them. Where a broker's
+file system ignores case, they must not differ only in case either: their partitions would share a directory.
 """
 
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from klamm.metadata.image.image import MetadataImage
 
 NAME_LENGTH_MAX = 249
 CLUSTER_METADATA = "__cluster_metadata"
+IGNORES_CASE = "klamm.ignores.case"
+"""A broker registers this among its features if one of its log directories ignores case. It always has level 0."""
+_RESERVED = (CLUSTER_METADATA, "__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas")
 _LEGAL = re.compile(r"[a-zA-Z0-9._-]+\Z")
 
 
@@ -35,3 +43,27 @@ def has_collision_chars(name: str) -> bool:
 def unify_collision_chars(name: str) -> str:
     """The common form of colliding names."""
     return name.replace(".", "_")
+
+
+class CaseCollisions:
+    """Finds names that differ only in case from those of topics, if a broker of the cluster cannot tell them apart."""
+
+    def __init__(self, image: MetadataImage) -> None:
+        brokers = image.cluster.brokers.values()
+        self._broker_id = next((broker.broker_id for broker in brokers if IGNORES_CASE in broker.features), None)
+        names = () if self._broker_id is None else (*_RESERVED, *image.topics.by_name)
+        self._names = {name.lower(): name for name in names}
+
+    def add(self, name: str) -> None:
+        if self._broker_id is not None:
+            self._names[name.lower()] = name
+
+    def reason(self, name: str) -> str | None:
+        """Why a topic cannot have that name; None if it can."""
+        other = self._names.get(name.lower(), name)
+        if other == name:
+            return None
+        return (
+            f"Topic '{name}' collides with topic '{other}': the file system of broker {self._broker_id} ignores the "
+            "case of names"
+        )

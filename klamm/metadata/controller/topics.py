@@ -23,6 +23,7 @@ from klamm.metadata.controller.manual_assignment import check_manual_assignment,
 from klamm.metadata.controller.placement import UsableBroker, place
 from klamm.metadata.controller.topic_names import (
     CLUSTER_METADATA,
+    CaseCollisions,
     has_collision_chars,
     invalid_name_reason,
     unify_collision_chars,
@@ -76,7 +77,7 @@ class TopicControl:
             # The response has no error for the whole request, so every topic gets it.
             failed = [_failed(name, Failure(error.code, error.message)) for name in counts]
             return Decision(CreateTopicsResponse(throttle_time_ms=0, topics=failed), [])
-        collisions = self._collisions(valid)
+        collisions, cases = self._collisions(valid), CaseCollisions(self._state())
         records: list[Message] = []
         results: list[Result] = []
         descriptions = _ConfigDescriptions(self._state(), self._rules, self._node_id)
@@ -84,7 +85,7 @@ class TopicControl:
             if results:
                 yield
             for topic in part:
-                result = yield from self._create(topic, collisions, records, descriptions)
+                result = yield from self._create(topic, collisions, cases, records, descriptions)
                 results.append(result)
         for name, count in counts.items():
             if count > 1:
@@ -149,10 +150,11 @@ class TopicControl:
         self,
         topic: CreatableTopic,
         collisions: Mapping[str, str],
+        cases: CaseCollisions,
         records: list[Message],
         descriptions: _ConfigDescriptions,
     ) -> Work[Result]:
-        reason = invalid_name_reason(topic.name)
+        reason = invalid_name_reason(topic.name) or cases.reason(topic.name)
         failure = Failure(errors.INVALID_TOPIC_EXCEPTION, reason) if reason else None
         if has_collision_chars(topic.name) and (other := collisions.get(unify_collision_chars(topic.name))):
             message = f"Topic '{topic.name}' collides with existing topic: {other}"
@@ -169,6 +171,7 @@ class TopicControl:
         except KafkaError as error:
             return _failed(topic.name, Failure(error.code, error.message))
         topic_id = self._entropy.uuid()
+        cases.add(topic.name)
         records.append(TopicRecord(name=topic.name, topic_id=topic_id))
         records += config_records
         records += yield from _to_records(partitions, topic_id, 0)

@@ -17,7 +17,7 @@ from klamm.kproto import errors
 from klamm.kproto.codec import encode_struct
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.uuids import ZERO
-from klamm.metadata.controller.topic_names import invalid_name_reason
+from klamm.metadata.controller.topic_names import CaseCollisions, invalid_name_reason
 from klamm.metadata.image.cluster import ClusterImage
 from klamm.metadata.image.image import MetadataImage
 from klamm.metadata.image.partition import PartitionRegistration
@@ -60,15 +60,17 @@ def handle(broker: Broker, context: RequestContext, request: MetadataRequest) ->
         ]
         return MetadataResponse(brokers=[], topics=failed)
     image = broker.metadata.image
+    cases = None
     if request.allow_auto_topic_creation and broker.topics.auto_create:
         missing = yield from _to_create(image, requested)
         if missing:
             image = yield from broker.topics.create(missing)
+            cases = CaseCollisions(image)
     # If there is a topic id, names are ignored. Each topic is in the response once.
     requested = [a for a in requested if a.topic_id != ZERO] or requested
     found: dict[tuple[str | None, bytes], TopicImage | Topic] = {}
     for number, one in enumerate(requested, 1):
-        topic = _find(image, one)
+        topic = _find(image, one, cases)
         found[topic.name, topic.topic_id] = topic
         if number % TOPICS_PER_STEP == 0:
             yield
@@ -126,7 +128,7 @@ def _respond(
     return response
 
 
-def _find(image: MetadataImage, requested: RequestedTopic) -> TopicImage | Topic:
+def _find(image: MetadataImage, requested: RequestedTopic, cases: CaseCollisions | None) -> TopicImage | Topic:
     name = requested.name
     if name is None or requested.topic_id != ZERO:
         topic = image.topics.by_id.get(requested.topic_id)
@@ -136,7 +138,7 @@ def _find(image: MetadataImage, requested: RequestedTopic) -> TopicImage | Topic
     topic = image.topics.by_name.get(name)
     if topic is not None:
         return topic
-    is_valid = invalid_name_reason(name) is None
+    is_valid = invalid_name_reason(name) is None and (cases is None or cases.reason(name) is None)
     code = errors.UNKNOWN_TOPIC_OR_PARTITION if is_valid else errors.INVALID_TOPIC_EXCEPTION
     return Topic(error_code=code, name=name, is_internal=name in INTERNAL_TOPICS, partitions=[])
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors
@@ -36,6 +36,30 @@ _DONE: Final = frozenset(
 """The replica is assigned, or does not exist any more."""
 
 Data = AssignReplicasToDirsRequest.DirectoryData
+
+
+async def send_assignments(
+    controller: ControllerClient, node_id: int, broker_epoch: int, assignments: Mapping[tuple[bytes, int], bytes]
+) -> dict[tuple[bytes, int], bytes]:
+    """Report directory ids by (topic id, partition). Returns those to send again. Raises KafkaError."""
+    directories: dict[bytes, dict[bytes, Data.TopicData]] = {}
+    for (topic_id, index), directory_id in assignments.items():
+        topics = directories.setdefault(directory_id, {})
+        topic = topics.setdefault(topic_id, Data.TopicData(topic_id=topic_id, partitions=[]))
+        topic.partitions.append(Data.TopicData.PartitionData(partition_index=index))
+    rows = [Data(id=i, topics=list(topics.values())) for i, topics in directories.items()]
+    request = AssignReplicasToDirsRequest(broker_id=node_id, broker_epoch=broker_epoch, directories=rows)
+    response = await controller.send(request).future()
+    assert isinstance(response, AssignReplicasToDirsResponse)
+    if response.error_code != errors.NONE:
+        raise KafkaError(response.error_code)
+    failed = dict(assignments)
+    for directory in response.directories:
+        for assigned in directory.topics:
+            for row in assigned.partitions:
+                if row.error_code in _DONE:
+                    failed.pop((assigned.topic_id, row.partition_index), None)
+    return failed
 
 
 class DirectoryReports:
@@ -107,35 +131,15 @@ class DirectoryReports:
     async def _send_assignments(self) -> None:
         keys = list(self._unassigned)[:ASSIGNMENTS_PER_REQUEST_MAX]
         sent = {key: self._unassigned.pop(key) for key in keys}
-        failed = dict(sent)
+        failed = sent
         try:
-            response = await self._controller.send(self._request(sent)).future()
-            assert isinstance(response, AssignReplicasToDirsResponse)
-            if response.error_code != errors.NONE:
-                raise KafkaError(response.error_code)
-            for directory in response.directories:
-                for topic in directory.topics:
-                    for row in topic.partitions:
-                        if row.error_code in _DONE:
-                            failed.pop((topic.topic_id, row.partition_index), None)
+            failed = await send_assignments(self._controller, self._node_id, self._lifecycle.broker_epoch, sent)
         except KafkaError as error:
             _logger.warning("cannot report the log directories of %d replicas: %s", len(sent), error)
         self._backoff_ms = min(self._backoff_ms * 2, _BACKOFF_MS_MAX) if failed else _BATCHING_MS
         self._unassigned = {**failed, **self._unassigned}
         self._assign_timer = None
         self._schedule_assignments()
-
-    def _request(self, sent: dict[tuple[bytes, int], bytes]) -> AssignReplicasToDirsRequest:
-        directories: dict[bytes, dict[bytes, Data.TopicData]] = {}
-        for (topic_id, index), directory_id in sent.items():
-            topics = directories.setdefault(directory_id, {})
-            topic = topics.setdefault(topic_id, Data.TopicData(topic_id=topic_id, partitions=[]))
-            topic.partitions.append(Data.TopicData.PartitionData(partition_index=index))
-        return AssignReplicasToDirsRequest(
-            broker_id=self._node_id,
-            broker_epoch=self._lifecycle.broker_epoch,
-            directories=[Data(id=i, topics=list(topics.values())) for i, topics in directories.items()],
-        )
 
     # -- failed directories --
 

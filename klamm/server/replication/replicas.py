@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.uuids import uuid_text
+from klamm.kproto.uuids import LOST_DIR, uuid_text
 from klamm.log.in_turns import InTurns
 from klamm.log.log_dir import TooManyOpenFiles
 from klamm.metadata.image.image import TOPIC_RESOURCE
@@ -59,6 +59,8 @@ class Replicas(ReplicaIndex):
         self._listeners: list[Callable[[Partition, bool], None]] = []
         self._unopened: set[TopicPartition] = set()
         """Partitions that could not be opened because of the limit of open files."""
+        self._refilling: set[TopicPartition] = set()
+        """Lost replicas with a new log. The metadata keeps them as lost until they are in sync again."""
         self._retry_timer: Timer | None = None
         self.report_directory: Callable[[bytes, int, bytes], None] = lambda _topic_id, _index, _directory_id: None
         """Called with (topic id, partition, directory id) of a replica whose directory differs from the metadata."""
@@ -282,6 +284,10 @@ class Replicas(ReplicaIndex):
         if self._offline.get(key) == tp.topic_id:
             return None
         existing = self._log_dirs.get(*key)
+        if existing is None and registration.directory(self._node_id) == LOST_DIR:
+            if not registration.has_leader:
+                return None  # the directory may yet be put back
+            self._refilling.add(tp)
         config = self._settings.log_config(image, tp.name) if existing is None else existing.config
         requested = self.moves.requested_directory(*key) if existing is None else None
         try:
@@ -325,6 +331,7 @@ class Replicas(ReplicaIndex):
         partition = self._led_by_id.pop((topic_id, index), None)
         followed = self._stop_following(TopicPartition(topic, topic_id, index))
         self.moves.forget(topic, index)
+        self._refilling.discard(TopicPartition(topic, topic_id, index))
         if partition is not None:
             self._led_by_name.pop((topic, index), None)
             self._notify(partition, False)
@@ -346,6 +353,10 @@ class Replicas(ReplicaIndex):
 
     def _check_directory(self, tp: TopicPartition, registration: PartitionRegistration) -> None:
         """Report the actual directory of the replica if the metadata has another one."""
+        if self._refilling and tp in self._refilling:
+            if self._node_id not in (*registration.isr, *registration.elr):
+                return
+            self._refilling.remove(tp)
         actual = self._log_dirs.directory_id_of(tp.name, tp.partition_id)
         registered = registration.directory(self._node_id)
         is_moving = self.moves.check_directory(tp.name, tp.partition_id, registered)

@@ -298,3 +298,9 @@ def test_an_index_that_a_running_broker_has_not_written_yet(data: Path) -> None:
 
     after = int(logs(data)[2].stem)
     assert (codes(after - 1), codes(after)) == ([], ["missing_index"])
+
+
+def test_a_missing_metadata_log(data: Path) -> None:
+    shutil.rmtree(data / "__cluster_metadata-0")
+    (data / "recovery-point-offset-checkpoint").write_text("0\n1\n__cluster_metadata 0 7\n")
+    assert [(f.severity, f.code) for f in bad(data)] == [(ERROR, "missing_metadata_log")]

@@ -23,7 +23,10 @@ from tests.server.replication.test_log_dir_failure import DIRS, append, create, 
 
 
 async def stopped(disk: Any) -> tuple[list[int], list[int]]:
-    """A node with a record in each of four partitions, stopped; which of them were in which directory."""
+    """A node with a record in each of four partitions, stopped; which of them were in which directory.
+
+    The next start accepts the loss of records.
+    """
     node = await start(disk)
     await create(node, "t", 4)
     await eventually(lambda: all(partition(node, "t", n).directories != (UNASSIGNED_DIR,) for n in range(4)))
@@ -31,6 +34,7 @@ async def stopped(disk: Any) -> tuple[list[int], list[int]]:
     kept, lost = (in_directory(node, path) for path in DIRS)
     await node.stop()
     assert len(kept) == len(lost) == 2
+    disk.write_atomic("/first/klamm.accept-loss", b"")
     return kept, lost
 
 

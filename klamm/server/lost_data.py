@@ -1,0 +1,224 @@
+"""Compares the log directories with the metadata at the start: a broker keeps everything, or refuses to start.
+
+A replica whose log is missing is reported to the controller as lost, so that it cannot lead until it has fetched the
+records from another one. If no other replica has them, the start is refused, unless the user has accepted the loss.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.uuids import LOST_DIR, MIGRATING_DIR, UNASSIGNED_DIR
+from klamm.log import checkpoint
+from klamm.log.dir_checkpoints import METADATA_TOPIC
+from klamm.metadata.storage_format import StorageError, partitions_in
+from klamm.server.replication.directory_reports import ASSIGNMENTS_PER_REQUEST_MAX, send_assignments
+
+if TYPE_CHECKING:
+    from klamm.log.checkpoint import TopicPartition
+    from klamm.log.survey import Survey
+    from klamm.metadata.image.partition import PartitionRegistration
+    from klamm.server.broker import Broker
+    from klamm.server.broker_lifecycle import BrokerLifecycle
+
+log = logging.getLogger(__name__)
+
+ACCEPT_LOSS: Final = "klamm.accept-loss"
+"""With a file of this name in a log directory, one start goes on without what is missing. Kafka ignores the file."""
+_APPLYING_MS: Final = 10.0
+_RETRY_MS: Final = 500.0
+_NAMES_MAX: Final = 5
+
+
+class _Replica(NamedTuple):
+    key: TopicPartition
+    topic_id: bytes
+    partition: PartitionRegistration
+
+
+class LostData:
+    """For one start, after the metadata log was opened. Call the methods in their order."""
+
+    def __init__(self, broker: Broker) -> None:
+        self._broker, self._log_dirs, self._node_id = broker, broker.log_dirs, broker.node_id
+        assert self._log_dirs.metadata_log is not None
+        self._metadata_log = self._log_dirs.metadata_log
+        self._marker = f"{self._metadata_log.log_dir.path}/{ACCEPT_LOSS}"
+        paths = (f"{directory.path}/{ACCEPT_LOSS}" for directory in self._log_dirs.healthy)
+        self._markers = [path for path in paths if self._log_dirs.disk.exists(path)]
+        self._had_records: set[TopicPartition] = set()
+        """Missing replicas that are known to have had a log."""
+
+    def accept_if_new(self) -> None:
+        """A node without any data replaces the one that had its id. The file says so until a start has completed."""
+        if self._markers or self._metadata_log.log_end_offset or any(map(partitions_in, self._log_dirs.online)):
+            return
+        self._log_dirs.disk.write_atomic(self._marker, b"")
+        self._markers.append(self._marker)
+
+    def check(self, survey: Survey) -> None:
+        """Raises StorageError if the start would lose records. The metadata must be complete. Writes nothing."""
+        replicas = list(self._missing())  # all: no log is open yet
+        if lost := {replica.key for replica in replicas if self._is_lost(replica, self._node_id)}:
+            # The last start has made these for a leader that was gone, too. They must not count as a restored log.
+            survey.drop_empty(lost, self._last_directories())
+        present = survey.present
+        missing = [replica for replica in replicas if replica.key not in present]
+        self._had_records = {r.key for r in missing if self._is_directory_gone(r) or survey.had_records(r.key)}
+        if not self._markers:
+            self._check_case(survey)
+            self._check_metadata(survey)
+        self._check_last_copies([replica for replica in missing if len(replica.partition.replicas) == 1])
+
+    async def report(self, lifecycle: BrokerLifecycle) -> None:
+        """Report the replicas without a log, after the registration. Raises StorageError like `check`."""
+        unreported = [replica for replica in self._missing() if self._is_unreported(replica)]
+        keys = {replica.key for replica in unreported}
+        while unreported:
+            lost = {(r.topic_id, r.key[1]): LOST_DIR for r in unreported[:ASSIGNMENTS_PER_REQUEST_MAX]}
+            try:
+                await send_assignments(self._broker.controller, self._node_id, lifecycle.broker_epoch, lost)
+                await lifecycle.pause(_APPLYING_MS)
+            except KafkaError as error:
+                if error.code == errors.UNSUPPORTED_VERSION:
+                    return  # the metadata.version has no directories
+                log.warning("cannot report %d missing replicas to the controller, retrying: %s", len(lost), error)
+                await lifecycle.pause(_RETRY_MS)
+            unreported = [
+                replica for replica in self._missing() if replica.key in keys and self._is_unreported(replica)
+            ]
+        # Only once: another broker may get its directory back, and need this node for the quorum then.
+        self._check_last_copies([replica for replica in self._missing() if replica.key in keys] if keys else [])
+
+    def settle(self) -> None:
+        """Create the logs that no replica has and that may begin empty; log what is missing. Raises KafkaError."""
+        image, settings = self._broker.metadata.image, self._broker.settings
+        fetched, offline, empty = [], [], []
+        for replica in list(self._missing()):
+            is_known = replica.key in self._had_records
+            if not self._is_last(replica):
+                fetched += [replica.key] * is_known
+            elif is_known and not self._markers:
+                offline.append(replica.key)
+            else:
+                empty += [replica.key] * is_known
+                if self._is_lost(replica, self._node_id):  # `Replicas` would wait for a leader
+                    self._log_dirs.create(*replica.key, replica.topic_id, settings.log_config(image, replica.key[0]))
+        if fetched:
+            log.warning("%s: missing on this node, and fetched again when another replica leads", _names(fetched))
+        if empty:
+            log.warning("%s: missing on every broker, and empty from now on", _names(empty))
+        if offline:
+            log.error(
+                "%s: missing on every broker, and offline until one has its directory back. To go on with empty "
+                "partitions, %s",
+                *(_names(offline), self._how_to_accept()),
+            )
+
+    def finish(self) -> None:
+        """The start is complete: the next loss must be accepted again. Raises OSError."""
+        for path in self._markers:
+            self._log_dirs.disk.remove(path)
+            self._log_dirs.disk.fsync_directory(path.rpartition("/")[0])
+
+    # -- replicas --
+
+    def _missing(self) -> Iterator[_Replica]:
+        """The replicas of this node without an open log, except those that may be in an offline directory."""
+        log_dirs, node_id = self._log_dirs, self._node_id
+        logs, has_offline, ids = log_dirs.logs, log_dirs.has_offline, self._online_ids()
+        for topic in self._broker.metadata.image.topics.by_id.values():
+            for index, partition in topic.partitions.items():
+                if (topic.name, index) in logs or node_id not in partition.replicas:
+                    continue
+                if not has_offline or partition.directory(node_id) in ids:
+                    yield _Replica((topic.name, index), topic.topic_id, partition)
+
+    def _online_ids(self) -> set[bytes]:
+        ids = self._log_dirs.directory_ids
+        return {ids[directory.path] for directory in self._log_dirs.online if directory.path in ids}
+
+    def _is_directory_gone(self, replica: _Replica) -> bool:
+        home = replica.partition.directory(self._node_id)
+        if home not in (UNASSIGNED_DIR, MIGRATING_DIR):
+            return home not in self._online_ids()
+        return not self._online_ids().issuperset(self._last_directories())
+
+    def _last_directories(self) -> Sequence[bytes]:
+        """Those of this broker's registration; before it has registered, those of its last start."""
+        registration = self._broker.metadata.image.cluster.brokers.get(self._node_id)
+        return () if registration is None else registration.log_dirs
+
+    def _is_lost(self, replica: _Replica, broker_id: int) -> bool:
+        return replica.partition.directory(broker_id) == LOST_DIR
+
+    def _is_unreported(self, replica: _Replica) -> bool:
+        return len(replica.partition.replicas) > 1 and not self._is_lost(replica, self._node_id)
+
+    def _is_last(self, replica: _Replica) -> bool:
+        """Whether no other broker can have the records."""
+        return all(other == self._node_id or self._is_lost(replica, other) for other in replica.partition.replicas)
+
+    # -- refusals --
+
+    def _check_last_copies(self, missing: Sequence[_Replica]) -> None:
+        lost = [replica for replica in missing if replica.key in self._had_records and self._is_last(replica)]
+        if not lost or self._markers:
+            return
+        paths = ", ".join(directory.path for directory in self._log_dirs.online)
+        if any(map(self._is_directory_gone, lost)):
+            way_back = "If a log directory is missing, mount or restore it, and list it in log.dirs as before"
+        else:
+            way_back = "Put the partition directories back"
+        raise StorageError(
+            f"{_names([replica.key for replica in lost])}: not found in {paths}, and no other broker has the records. "
+            f"{way_back}. To go on with empty partitions, {self._how_to_accept()}"
+        )
+
+    def _check_metadata(self, survey: Survey) -> None:
+        """Refuse to set partitions aside because the metadata has lost records."""
+        image, own = self._broker.metadata.image, self._metadata_log
+        unknown = [key for key in survey.present if key[0] not in image.topics.by_name]
+        if not unknown:
+            return
+        if not image.topics.by_id and self._node_id not in image.cluster.brokers:
+            reason = "the metadata of the cluster is new"
+        elif self._broker.metadata.is_alone and own.log_end_offset < (synced := self._synced_metadata_offset()):
+            reason = f"{own.directory} ends at offset {own.log_end_offset} instead of {synced}"
+        else:
+            return
+        raise StorageError(
+            f"{_names(unknown)}: unknown to the metadata, because {reason}. Restore {METADATA_TOPIC}-0 of the "
+            f"controllers. To go on without these partitions, {self._how_to_accept()}"
+        )
+
+    def _synced_metadata_offset(self) -> int:
+        return self._metadata_log.log_dir.read_checkpoint(checkpoint.RECOVERY_POINT).get((METADATA_TOPIC, 0), 0)
+
+    def _check_case(self, survey: Survey) -> None:
+        """Refuse a directory that was copied from a file system which tells `Pay-0` from `pay-0`."""
+        topics = self._broker.metadata.image.topics.by_name
+        for plan in survey.plans:
+            if not plan.directory.ignores_case:
+                continue
+            seen: dict[TopicPartition, str] = {}
+            for topic, index in (*plan.high_watermarks, *(parsed[:2] for _, parsed in plan.names)):
+                if topic in topics and (other := seen.setdefault((topic.lower(), index), topic)) != topic:
+                    raise StorageError(
+                        f"{plan.directory.path} ignores the case of names, so it cannot hold both {other}-{index} and "
+                        f"{topic}-{index}. Start klamm with the original directory on a file system that tells them "
+                        f"apart, and delete one of the topics. To go on with one of them, {self._how_to_accept()}"
+                    )
+
+    def _how_to_accept(self) -> str:
+        return f"create the empty file {self._marker} and start again"
+
+
+def _names(keys: Sequence[TopicPartition]) -> str:
+    more = len(keys) - _NAMES_MAX
+    names = ", ".join(f"{topic}-{index}" for topic, index in sorted(keys)[:_NAMES_MAX])
+    return names + (f" and {more} more partitions" if more > 0 else "")

@@ -1,0 +1,199 @@
+"""Something is missing or different at a start: the node keeps everything, or refuses before it changes a file."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pytest
+
+from compat.waiting import eventually
+from klamm.kproto.uuids import UNASSIGNED_DIR
+from klamm.log.memory_disk import MemoryDisk
+from klamm.metadata.storage_format import StorageError
+from klamm.server.node import Node
+from tests.server.replication.test_log_dir_failure import append, create, in_directory, partition, start
+
+ACCEPT = "/first/klamm.accept-loss"
+METADATA = "/first/__cluster_metadata-0"
+SEGMENT = "00000000000000000000.log"
+STATIC = {
+    "process.roles": "broker,controller",
+    "node.id": "1",
+    "controller.listener.names": "CONTROLLER",
+    "listeners": "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+    "controller.quorum.voters": "1@127.0.0.1:9093",
+}
+
+
+def files(disk: MemoryDisk, directory: str = "") -> Iterator[tuple[str, bytes | None]]:
+    for name in disk.list_directory(directory or "/"):
+        path = f"{directory}/{name}"
+        yield path, None if disk.is_directory(path) else disk.read(path)
+        if disk.is_directory(path):
+            yield from files(disk, path)
+
+
+async def filled(*, is_clean: bool = True, **settings: str) -> Any:
+    """The disk of a node that has run twice, with a record each in /first/t-0 and /second/t-1."""
+    disk: Any = MemoryDisk()
+    node = await start(disk, **settings)
+    await node.stop()
+    node = await start(disk, **settings)
+    await create(node, "t", 2)
+    await eventually(lambda: all(partition(node, "t", n).directories != (UNASSIGNED_DIR,) for n in range(2)))
+    assert [append(node, n) for n in range(2)] == [0, 0]
+    assert in_directory(node, "/first") == [0]
+    node.log_dirs.checkpoint_high_watermarks()
+    await (node.stop() if is_clean else node.halt())
+    return disk
+
+
+async def ends(disk: Any, **settings: str) -> list[int]:
+    """Start and stop the node. Returns the end offsets of t."""
+    node: Node = await start(disk, **settings)
+    await eventually(lambda: sum(each.topic == "t" for each in node.broker.replicas) == 2)
+    found = [node.broker.replicas.get("t", n).log.log_end_offset for n in range(2)]
+    await node.stop()
+    return found
+
+
+async def refused(disk: Any, why: str, **settings: str) -> None:
+    before = dict(files(disk))
+    for _ in range(2):
+        with pytest.raises(StorageError, match=why):
+            await start(disk, **settings)
+        assert dict(files(disk)) == before
+
+
+@pytest.mark.parametrize("is_clean", [True, False])
+@pytest.mark.parametrize(
+    ("path", "why"),
+    [
+        ("/second", f"t-1: not found in /first, /second.*list it in log.dirs.*{ACCEPT}"),
+        ("/second/t-1", f"t-1: not found.*Put the partition directories back.*{ACCEPT}"),
+        ("/first", "/first, the directory of the metadata log, is empty"),
+        (METADATA, "is missing or empty, but /first has data"),
+        (f"{METADATA}/{SEGMENT}", "is missing or empty"),
+    ],
+)
+async def test_something_is_missing_for_one_start(path: str, why: str, is_clean: bool) -> None:
+    disk = await filled(is_clean=is_clean)
+    disk.rename(path, "/away")
+    await refused(disk, why)
+    disk.rename("/away", path)
+    assert await ends(disk) == [1, 1]
+
+
+@pytest.mark.parametrize("voters", [{}, STATIC], ids=["dynamic", "static"])
+@pytest.mark.parametrize(
+    ("usual", "once", "why"),
+    [
+        ({}, {"log.dirs": "/first"}, "t-1: not found in /first,"),
+        ({}, {"log.dirs": "/second"}, "is missing or empty, but /second has data"),
+        ({}, {"log.dirs": "/second,/first"}, "set metadata.log.dir=/first"),
+        ({}, {"metadata.log.dir": "/new/metadata"}, "set metadata.log.dir=/first"),
+        ({"metadata.log.dir": "/metadata"}, {}, "set metadata.log.dir and log.dirs as before"),
+        ({"metadata.log.dir": "/metadata"}, {"metadata.log.dir": "/metadata", "log.dirs": "/new"}, "t-0, t-1: not"),
+    ],
+)
+async def test_a_setting_differs_for_one_start(usual: Any, once: Any, why: str, voters: Any) -> None:
+    disk = await filled(**usual, **voters)
+    await refused(disk, why, **once, **voters)
+    assert await ends(disk, **usual, **voters) == [1, 1]
+
+
+@pytest.mark.parametrize(
+    "lose",
+    [
+        lambda disk: disk.remove_tree("/second"),
+        lambda disk: disk.remove_tree("/second/t-1"),
+        lambda disk: disk.remove(f"/second/t-1/{SEGMENT}"),
+    ],
+)
+async def test_a_loss_is_accepted_once(lose: Callable[[Any], None]) -> None:
+    disk = await filled()
+    lose(disk)
+    await refused(disk, ACCEPT)
+    disk.write_atomic(ACCEPT, b"")
+    assert await ends(disk) == [1, 0]
+    assert await ends(disk) == [1, 0]
+    disk.remove_tree("/first/t-0")
+    await refused(disk, "t-0: not found")
+
+
+async def test_a_partition_without_records_is_created_again() -> None:
+    disk = await filled()
+    node = await start(disk)
+    await create(node, "empty", 1)
+    path = node.broker.replicas.get("empty", 0).log.directory
+    await node.stop()
+    disk.remove_tree(path)
+    assert await ends(disk) == [1, 1]
+
+
+async def test_partitions_that_were_moved_by_hand_are_found() -> None:
+    disk = await filled()
+    disk.rename("/second/t-1", "/first/t-1")
+    assert await ends(disk, **{"log.dirs": "/first"}) == [1, 1]
+
+
+async def test_the_copy_with_records_counts_when_a_directory_is_back() -> None:
+    disk = await filled()
+    disk.write_atomic(ACCEPT, b"")
+    assert await ends(disk, **{"log.dirs": "/first"}) == [1, 0]
+    assert await ends(disk) == [1, 1]
+
+
+async def test_an_empty_metadata_log_of_an_earlier_refusal_is_ignored() -> None:
+    settings = {"metadata.log.dir": "/metadata"}
+    disk = await filled(**settings)
+    disk.make_directory(METADATA)
+    disk.write_atomic(f"{METADATA}/{SEGMENT}", b"")
+    await refused(disk, "is missing or empty")
+    assert await ends(disk, **settings) == [1, 1]
+
+
+async def test_an_older_metadata_log_sets_nothing_aside() -> None:
+    disk: Any = MemoryDisk()
+    await (await start(disk)).stop()
+    older = [(path, data) for path, data in files(disk, METADATA)]
+    node = await start(disk)
+    await create(node, "t", 2)
+    assert [append(node, n) for n in range(2)] == [0, 0]
+    await node.stop()
+    disk.rename(METADATA, "/newer")
+    disk.make_directory(METADATA)
+    for path, data in older:
+        disk.write_atomic(path, data)
+    await refused(disk, r"t-0, t-1: unknown to the metadata, because .* ends at offset \d+ instead of")
+    # The user goes on, and finds the newer log later.
+    disk.write_atomic(ACCEPT, b"")
+    await (await start(disk)).stop()
+    assert not disk.exists("/first/t-0")
+    disk.remove_tree(METADATA)
+    disk.rename("/newer", METADATA)
+    assert await ends(disk) == [1, 1]
+
+
+@pytest.mark.parametrize(("appended", "expected"), [(0, [1, 1]), (2, [2, 1])])
+async def test_a_stray_comes_back_unless_another_copy_has_records(appended: int, expected: list[int]) -> None:
+    """An earlier version set partitions aside that the metadata had, and served empty ones."""
+    disk, stray = await filled(), f"/first/t-0.{'a' * 32}-stray"
+    disk.rename("/first/t-0", "/away")
+    disk.write_atomic(ACCEPT, b"")
+    node = await start(disk)
+    assert [append(node, 0) for _ in range(appended)] == list(range(appended))
+    await node.stop()
+    disk.rename("/away", stray)
+    assert await ends(disk) == expected
+    assert disk.exists(stray) is bool(appended)
+
+
+async def test_the_stray_of_a_deleted_topic_stays_aside() -> None:
+    disk, other, stray = await filled(), await filled(), f"/first/t-0.{'a' * 32}-stray"
+    disk.remove_tree("/first/t-0")
+    disk.make_directory(stray)
+    for path, data in files(other, "/first/t-0"):
+        disk.write_atomic(path.replace("/first/t-0", stray), data)
+    await refused(disk, "t-0: not found")
