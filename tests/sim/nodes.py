@@ -1,9 +1,9 @@
 """Whole nodes on virtual time: `python -m tests.sim.nodes --seeds 1000 --from 0` runs so many and prints the time.
 
 Each seed is a cluster with its own settings, links and disks, clients that produce, read, commit and administer, and
-faults (`sim_faults.py`). What clients were promised is checked as they go and at the end, when the faults have
-stopped: everything must work again within WRITABLE_MS, and every replica have the same. A failing seed is printed, and
-joins `seeds.toml`.
+faults (`sim_faults.py`). Odd seeds also change the voters, and start with missing directories (`sim_restarts.py`). What
+clients were promised is checked as they go and at the end, when the faults have stopped: everything must work again
+within WRITABLE_MS, and every replica have the same. A failing seed is printed, and joins `seeds.toml`.
 """
 
 from __future__ import annotations
@@ -41,6 +41,7 @@ from tests.sim.sim_faults import Faults
 from tests.sim.sim_history import History, Key, Violation
 from tests.sim.sim_loop import Stuck
 from tests.sim.sim_producer import Producer, all_ended
+from tests.sim.sim_restarts import MissingDirectories, Voters
 from tests.sim.sim_watch import Watch, tracebacks_fail
 
 CHAOS_MS = 12_000
@@ -53,6 +54,8 @@ GROUP = "readers"
 
 class World:
     """One seed: the cluster, its clients and its faults."""
+
+    chaos_ms = CHAOS_MS
 
     def __init__(
         self,
@@ -77,7 +80,7 @@ class World:
         settings["controller.quorum.election.timeout.ms"] = str(election_ms)
         settings["controller.quorum.fetch.timeout.ms"] = str(election_ms + 1000)
         settings["controller.quorum.election.backoff.max.ms"] = str(election_ms)
-        self.cluster = SimCluster(seed, self.layout, {**settings, **(more_settings or {})})
+        self.cluster = self._new_cluster({**settings, **(more_settings or {})})
         self.cluster.is_traced = is_traced
         self.history = History()
         self.watch = Watch(self.cluster)
@@ -86,13 +89,16 @@ class World:
             self.cluster,
             self.history,
             is_synced=self.is_synced,
-            is_whole=self._is_whole,
+            is_whole=self.is_whole,
         )
         self.replication_factor = min(len(brokers), 3)
         self.keys: list[Key] = [("t", index) for index in range(draw.choice((1, 2, 3)))]
         self.clients = [Client(self.cluster, self.history, f"c{n}") for n in range(1, 3)]
         self.producers: list[Producer] = []
         self._tasks: list[asyncio.Task[Any]] = []
+
+    def _new_cluster(self, settings: Mapping[str, str]) -> SimCluster:
+        return SimCluster(self.seed, self.layout, settings)
 
     def run(self) -> None:
         """Raises Violation."""
@@ -114,7 +120,7 @@ class World:
         producing = self._begin()
         kinds = tuple(kind for kind in sim_faults.KINDS if self._may_happen(kind))
         names = [client.name for client in self.clients]
-        until_ms = cluster.loop.now_ms + CHAOS_MS
+        until_ms = cluster.loop.now_ms + self.chaos_ms
         plan = sim_faults.plan(self.random, list(cluster.machines), names, kinds, until_ms)
         running = asyncio.ensure_future(self.faults.run(plan))
         await self._watch_until(until_ms)
@@ -131,7 +137,7 @@ class World:
         """No more faults."""
         await self.faults.heal()
 
-    def _is_whole(self) -> bool:
+    def is_whole(self) -> bool:
         """Whether all replicas are in sync. Before a new life is registered, the ISR may still have the one before."""
         is_registered = all(machine.broker_epoch >= 0 for machine in self.cluster.brokers)
         return is_registered and self.watch.missing_in_sync() is None
@@ -261,6 +267,31 @@ class World:
         return self.cluster.network.digest, self.cluster.loop.steps, self.cluster.network.delivered_bytes
 
 
+class RestartWorld(World):
+    """Half as long a time of faults, in which the voters change. Then come the restarts of `sim_restarts.py`."""
+
+    chaos_ms = CHAOS_MS // 2
+
+    def _new_cluster(self, settings: Mapping[str, str]) -> SimCluster:
+        controllers = sum(CONTROLLER in roles for roles in self.layout.values())
+        self._has_dynamic_voters = controllers > 1 and self.random.random() < 0.7
+        return SimCluster(self.seed, self.layout, settings, has_dynamic_voters=self._has_dynamic_voters)
+
+    def _begin(self) -> list[asyncio.Task[Any]]:
+        if self._has_dynamic_voters:
+            self._voters = Voters(self.cluster, self.history, random.Random(self.seed ^ 0x707E))
+            self._changing = asyncio.ensure_future(self._guarded(self._voters.change_all_the_time()))
+        return super()._begin()
+
+    async def _heal(self) -> None:
+        await super()._heal()
+        if self._has_dynamic_voters:
+            self._changing.cancel()
+            await self._within(SETTLED_MS, "the voters do not change", self._guarded(self._voters.change_and_restart()))
+        missing = MissingDirectories(self, self.random)
+        await self._within(3 * SETTLED_MS, "I10: the replicas are not in sync", self._guarded(missing.run()))
+
+
 LAYOUTS: dict[str, Layout] = {
     "1": {1: COMBINED},
     "3": dict.fromkeys((1, 2, 3), COMBINED),
@@ -288,11 +319,12 @@ def run(
     *,
     is_traced: bool = False,
 ) -> World:
-    """One history. Raises Violation."""
+    """One history; without a layout, that of an odd seed has restarts. Raises Violation."""
     was_enabled = gc.isenabled()
     gc.disable()  # when what is collected must not follow from what ran before
     try:
-        world = World(seed, layout, more_settings, is_traced=is_traced)
+        kind = RestartWorld if layout is None and seed % 2 else World
+        world = kind(seed, layout, more_settings, is_traced=is_traced)
         world.run()
         return world
     finally:

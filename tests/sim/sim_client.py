@@ -17,6 +17,7 @@ from tests.sim.sim_history import History, Key
 from tests.sim.sim_loop import Owner, SimClock
 
 if TYPE_CHECKING:
+    from klamm.metadata.image.image import MetadataImage
     from tests.sim.sim_cluster import SimCluster
 
 REQUEST_TIMEOUT_MS = 3000
@@ -124,6 +125,8 @@ class Coordinator:
     def __init__(self, client: Client, key: str, *, is_group: bool, address: Address | None = None) -> None:
         self._client, self._key, self._key_type = client, key, 0 if is_group else 1
         self._address = address
+        self._sent_image: MetadataImage | None = None
+        """The metadata of the node that was asked last, when the request was sent; None if it did not run."""
 
     async def ask(self, request: Message, version: int) -> Any:
         """The response. Raises NotNow."""
@@ -135,6 +138,8 @@ class Coordinator:
                 if found.error_code:
                     raise NotNow(errors.name_of(found.error_code))
                 self._address = found.host, found.port
+            node = next(m.node for m in client.cluster.machines.values() if m.name == self._address[0])
+            self._sent_image = None if node is None else node.metadata.image
             return await client.ask(self._address, request, version, None if self._key_type else self)
         except KafkaError as error:
             self.forget()
@@ -144,9 +149,13 @@ class Coordinator:
         self._address = None
 
     def is_replaced(self) -> bool:
-        """Whether the metadata has another one than the node that was asked last, which may not know that yet."""
+        """Whether the node that was asked last has a successor, and did not know it when the request was sent."""
+        if self._address is None or self._sent_image is None:
+            return False
         images = [m.node.metadata.image for m in self._client.cluster.machines.values() if m.node is not None]
-        topics = max(images, key=lambda image: image.offset).topics.by_name
-        topic = topics["__transaction_state" if self._key_type else "__consumer_offsets"]
-        leader_id = topic.partitions[partition_for(self._key, len(topic.partitions))].leader
-        return self._address is None or self._address[0] != f"n{leader_id}"
+        newest = max(images, key=lambda image: image.offset)
+        return self._host_in(self._sent_image) == self._address[0] != self._host_in(newest)
+
+    def _host_in(self, image: MetadataImage) -> str | None:
+        topic = image.topics.by_name.get("__transaction_state" if self._key_type else "__consumer_offsets")
+        return None if topic is None else f"n{topic.partitions[partition_for(self._key, len(topic.partitions))].leader}"

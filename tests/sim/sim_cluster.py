@@ -16,9 +16,12 @@ from klamm.kproto.errors import KafkaError
 from klamm.log.disk_faults import Operation
 from klamm.log.io_thread import IoThread
 from klamm.log.partition_log import PartitionLog
+from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
+from klamm.metadata.storage_format import StorageError
 from klamm.seams import SeededEntropy
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.profiles import TEST
+from klamm.server.formatting import format_directories
 from klamm.server.node import Node
 from tests.sim.sim_disk import SimDisk, SimIo
 from tests.sim.sim_loop import START_MS, Owner, SimClock, SimLoop
@@ -72,7 +75,12 @@ class Machine:
         self.disk.on_second_vote = lambda votes: cluster.fail(f"I9: {self.name} has voted {votes}")
         self.clock = SimClock(cluster.loop, skew_ms=draw.choice((0, 0, -70_000, 5_000)), speed=draw.uniform(0.99, 1.01))
         self.host = cluster.network.host(self.name)
-        self.config = BrokerConfig.load(profile=TEST, overrides=settings, environ={"CLUSTER_ID": CLUSTER_ID})
+        self._settings = settings
+        self.configure({})
+        self.directory_id = bytes([node_id]) * 16
+        """That of the metadata log, if the voters are dynamic."""
+        self.may_refuse = self.has_refused = False
+        """Whether a start may be refused with StorageError, and whether the last one was."""
         self.lives = 0
         self.node: Node | None = None
         self.owner: Owner | None = None
@@ -80,6 +88,11 @@ class Machine:
         self.is_disk_failed = False
         """Whether MORE_DATA fails; it is repaired or replaced before the next start."""
         self.failure: str | None = None
+
+    def configure(self, changes: Mapping[str, str]) -> None:
+        """The settings of the next lives, as changes to those of the first."""
+        overrides = {**self._settings, **changes}
+        self.config = BrokerConfig.load(profile=TEST, overrides=overrides, environ={"CLUSTER_ID": CLUSTER_ID})
 
     @property
     def is_running(self) -> bool:
@@ -104,6 +117,7 @@ class Machine:
             return
         self.cluster.note("start", self.name)
         self.lives += 1
+        self.has_refused = False
         self.host.is_up = True
         self.owner = self.host.owner = self.cluster.new_owner(f"{self.name}.{self.lives}")
         self.owner.spawn(self._live())
@@ -122,6 +136,11 @@ class Machine:
         try:
             await node.start()
         except Exception as error:
+            if self.may_refuse and isinstance(error, StorageError):
+                cluster.note("refuses", self.name, error)
+                self.has_refused = True
+                self.kill()
+                return
             if not node.failed.done():
                 cluster.note("does not start", self.name, repr(error))
                 cluster.fail(f"I11: {self.name} does not start: {error!r}", error)
@@ -189,6 +208,11 @@ class Machine:
             self.cluster.note("thaw", self.name)
             self.owner.thaw()
 
+    async def leave(self) -> None:
+        """The first part of `stop`, for nodes that stop together."""
+        if self.owner is not None and self.node is not None and self.is_serving:
+            await asyncio.wait([self.owner.spawn(self.node.leave())], timeout=30)
+
     async def stop(self) -> None:
         """SIGTERM, and SIGKILL when that takes too long."""
         owner, node = self.owner, self.node
@@ -211,7 +235,9 @@ class Machine:
 class SimCluster:
     """The machines of a layout on one loop. `log` is what happened, for people; it follows from the seed."""
 
-    def __init__(self, seed: int, layout: Layout, settings: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self, seed: int, layout: Layout, settings: Mapping[str, str] | None = None, *, has_dynamic_voters: bool = False
+    ) -> None:
         self.seed = seed
         self.loop = SimLoop(seed)
         self.random = random.Random(seed ^ 0x5EED)
@@ -224,9 +250,24 @@ class SimCluster:
         """What must not be; the run ends with the first."""
         self._producer_ids: set[int] = set()
         self.machines = {
-            node_id: Machine(self, node_id, roles, {**SETTINGS, **_of_node(node_id, layout), **(settings or {})})
+            node_id: Machine(
+                self, node_id, roles, {**SETTINGS, **_of_node(node_id, layout, has_dynamic_voters), **(settings or {})}
+            )
             for node_id, roles in layout.items()
         }
+        if has_dynamic_voters:
+            self._format_voters()
+
+    def _format_voters(self) -> None:
+        voters = VoterSet.of(
+            Voter(m.node_id, m.directory_id, (VoterEndpoint("CONTROLLER", m.name, CONTROLLER_PORT),))
+            for m in self.controllers
+        )
+        for machine in self.controllers:
+            entropy = SeededEntropy(self.seed * 1013 + machine.node_id)
+            format_directories(
+                machine.config, machine.disk, cluster_id=CLUSTER_ID, initial_voters=voters, entropy=entropy
+            )
 
     def new_owner(self, name: str) -> Owner:
         return Owner(self.loop, name)
@@ -262,12 +303,16 @@ class SimCluster:
         return [machine for machine in self.machines.values() if machine.is_broker]
 
     @property
+    def controllers(self) -> list[Machine]:
+        return [machine for machine in self.machines.values() if machine.is_controller]
+
+    @property
     def addresses(self) -> list[tuple[str, int]]:
         """Where clients may ask."""
         return [(machine.name, BROKER_PORT) for machine in self.brokers]
 
 
-def _of_node(node_id: int, layout: Layout) -> dict[str, str]:
+def _of_node(node_id: int, layout: Layout, has_dynamic_voters: bool) -> dict[str, str]:
     name = f"n{node_id}"
     controllers = [n for n, roles in layout.items() if CONTROLLER in roles]
     brokers = sum(BROKER in roles for roles in layout.values())
@@ -282,8 +327,8 @@ def _of_node(node_id: int, layout: Layout) -> dict[str, str]:
         "default.replication.factor": str(min(brokers, 3)),
         "min.insync.replicas": "2" if brokers >= 3 else "1",
     }
-    if len(layout) > 1:
+    if len(layout) > 1 and not has_dynamic_voters:
         settings["controller.quorum.voters"] = ",".join(f"{n}@n{n}:{CONTROLLER_PORT}" for n in controllers)
     else:
-        settings["controller.quorum.bootstrap.servers"] = f"{name}:{CONTROLLER_PORT}"
+        settings["controller.quorum.bootstrap.servers"] = ",".join(f"n{n}:{CONTROLLER_PORT}" for n in controllers)
     return settings

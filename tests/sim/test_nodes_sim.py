@@ -1,7 +1,6 @@
-"""A share of the simulation of whole nodes: 20 seeds that nobody has seen yet, 4 more with snapshots of the metadata,
-the kept ones, every planted bug, and that a seed tells the same story twice, in this process and in another.
+"""A share of the simulation of whole nodes: the kept seeds, planted bugs, and that a seed tells the same story twice.
 
-KLAMM_SIM_SEED=N takes fixed seeds. The whole: `python -m tests.sim.nodes --seeds 1000 --from N`.
+`pytest --soak` adds new seeds and the other planted bugs. The whole: `python -m tests.sim.nodes --seeds 1000 --from N`.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from klamm.metadata.image.image import MetadataImage
 from tests.sim import nodes
 from tests.sim.nodes_plants import PLANTS, layout_of, planted
 
-KEPT = tomllib.loads(Path(__file__).with_name("seeds.toml").read_text())["nodes"]
+KEPT = tomllib.loads(Path(__file__).with_name("seeds.toml").read_text())
 PARTS = 5
 SHARE = 20
 
@@ -44,6 +43,7 @@ CAUGHT: dict[str, tuple[int, int]] = {
 }
 """Bug: the first seed, shortly before one that finds it, and within how many it must be found: that is how far it may
 have to go when the nodes have changed, and with them the story of every seed."""
+QUICK = ("skip the fsync", "answer before the fsync", "skip the fsync of the metadata", "believe a producer's header")
 
 
 @pytest.fixture(autouse=True)
@@ -55,28 +55,21 @@ def _quiet() -> Iterator[None]:
     logger.propagate = True
 
 
-def first_of(part: int) -> int:
-    if "KLAMM_SIM_SEED" in os.environ:
-        return int(os.environ["KLAMM_SIM_SEED"]) + part * SHARE // PARTS
-    return random.SystemRandom().randrange(1_000_000_000)
-
-
+@pytest.mark.soak
 @pytest.mark.parametrize("part", range(PARTS))
 def test_fresh_seeds(part: int) -> None:
-    first = first_of(part)
-    print(f"seeds from {first}")
+    first = random.SystemRandom().randrange(1_000_000_000)
     found = nodes.failing(range(first, first + SHARE // PARTS))
-    assert found is None, (
-        f"{found and found[1]}: python -m tests.sim.nodes --seeds 1 --from {found and found[0]} --trace"
-    )
+    assert found is None, f"{found[1]}: python -m tests.sim.nodes --seeds 1 --from {found[0]} --trace"
 
 
+@pytest.mark.soak
 def test_fresh_seeds_with_snapshots_of_the_metadata() -> None:
-    first = first_of(0)
-    print(f"seeds from {first}")
+    first = random.SystemRandom().randrange(1_000_000_000)
     found = nodes.failing(range(first, first + SHARE // PARTS), nodes.LAYOUTS["3"], nodes.SNAPSHOTS)
-    again = f"python -m tests.sim.nodes --seeds 1 --from {found and found[0]} --layout 3 --snapshots --trace"
-    assert found is None, f"{found and found[1]}: {again}"
+    assert found is None, (
+        f"{found[1]}: python -m tests.sim.nodes --seeds 1 --from {found[0]} --layout 3 --snapshots --trace"
+    )
 
 
 def test_nodes_that_were_away_fetch_snapshots() -> None:
@@ -84,6 +77,7 @@ def test_nodes_that_were_away_fetch_snapshots() -> None:
     assert any(world.watch.snapshots_fetched for world in worlds)
 
 
+@pytest.mark.soak
 def test_a_snapshot_that_forgets_something_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     usual = snapshots.image_records
 
@@ -96,12 +90,19 @@ def test_a_snapshot_that_forgets_something_is_caught(monkeypatch: pytest.MonkeyP
     assert found is not None
 
 
-@pytest.mark.parametrize(("seed", "layout"), KEPT)
+@pytest.mark.parametrize(("seed", "layout"), KEPT["nodes"])
 def test_kept_seeds(seed: int, layout: str) -> None:
     nodes.run(seed, nodes.LAYOUTS[layout])
 
 
-@pytest.mark.parametrize("name", PLANTS)
+@pytest.mark.parametrize("seed", KEPT["restarts"])
+def test_kept_seeds_with_restarts(seed: int) -> None:
+    nodes.run(seed)
+
+
+@pytest.mark.parametrize(
+    "name", [name if name in QUICK else pytest.param(name, marks=pytest.mark.soak) for name in PLANTS]
+)
 def test_every_planted_bug_is_caught(name: str) -> None:
     first, within = CAUGHT[name]
     with planted(name):

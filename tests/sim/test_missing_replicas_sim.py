@@ -1,0 +1,173 @@
+"""Whole clusters on virtual time in which directories are missing at a start, or the voters have changed."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import random
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+import pytest
+
+from klamm.kproto.records import Record, build_batch
+from klamm.seams import SeededEntropy
+from klamm.server.formatting import format_directories
+from tests.sim import nodes, sim_admin
+from tests.sim.sim_client import Client
+from tests.sim.sim_cluster import CLUSTER_ID, DATA, MORE_DATA, Machine, SimCluster
+from tests.sim.sim_history import History
+from tests.sim.sim_restarts import Voters, end, until
+
+PARTITION = f"{DATA}/t-0"
+NO_ELR = {"eligible.leader.replicas.version": 0}
+
+
+class Three:
+    """Three nodes with a record in t-0, which all have."""
+
+    def __init__(self, levels: dict[str, int] | None = None, has_dynamic_voters: bool = False, **settings: str) -> None:
+        self.cluster = SimCluster(1, nodes.LAYOUTS["3"], settings, has_dynamic_voters=has_dynamic_voters)
+        self.history, self.all = History(), list(self.cluster.machines.values())
+        for machine in self.all if levels else ():
+            entropy = SeededEntropy(machine.node_id)
+            format_directories(
+                machine.config, machine.disk, cluster_id=CLUSTER_ID, feature_levels=levels, entropy=entropy
+            )
+
+    def run(self, story: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        async def whole() -> None:
+            async with asyncio.timeout(120):
+                self.start()
+                await sim_admin.create_topic(Client(self.cluster, self.history, "c"), "t", 1, 3, {})
+                await until(lambda: self.ends() == [0, 0, 0])
+                (leader,) = (each for machine in self.all for each in machine.node.broker.replicas)
+                now_ms = self.cluster.time_ms
+                leader.append(memoryview(bytearray(build_batch([Record(0, now_ms, b"k", b"v")]))), now_ms)
+                await until(lambda: self.ends() == [1, 1, 1])
+                await story()
+
+        try:
+            self.cluster.loop.run_until_complete(whole())
+        finally:
+            self.cluster.loop.close()
+        assert not self.cluster.failures and not self.cluster.loop.errors
+
+    def start(self) -> None:
+        for machine in self.all:
+            machine.start()
+
+    def ends(self) -> list[int | None]:
+        """The high watermarks of t-0."""
+        logs = [m.node.log_dirs.get("t", 0) if m.is_serving else None for m in self.all]
+        return [None if log is None else log.high_watermark for log in logs]
+
+    async def settled(self) -> list[int | None]:
+        """The end offsets when all replicas are in sync, and in a known directory."""
+
+        def is_in_sync(machine: Machine) -> bool:
+            if not machine.is_serving:
+                return False
+            partition = machine.node.metadata.image.topics.by_name["t"].partitions[0]
+            home = machine.node.log_dirs.directory_id_of("t", 0)
+            return len(partition.isr) == 3 and partition.directory(machine.node_id) == home
+
+        await asyncio.sleep(4)  # until then, the metadata may be that of before a kill
+        await until(lambda: all(map(is_in_sync, self.all)))
+        return [machine.node.log_dirs.get("t", 0).log_end_offset for machine in self.all]
+
+
+@pytest.mark.parametrize("lost", [*itertools.combinations(range(3), 1), *itertools.combinations(range(3), 2)], ids=str)
+@pytest.mark.parametrize(("is_clean", "levels"), [(True, None), (False, None), (True, NO_ELR)], ids=str)
+def test_one_replica_keeps_the_records(lost: tuple[int, ...], is_clean: bool, levels: Any) -> None:
+    three = Three(levels, **{"min.insync.replicas": "1"})
+
+    async def story() -> None:
+        await end(three.all, is_clean=is_clean)
+        for index in lost:
+            three.all[index].disk.remove_tree(PARTITION)
+        three.start()
+        assert await three.settled() == [1, 1, 1]
+
+    three.run(story)
+
+
+@pytest.mark.parametrize("is_restored", [True, False])
+@pytest.mark.parametrize("levels", [None, NO_ELR], ids=str)
+def test_a_partition_that_no_replica_has_waits_for_the_user(is_restored: bool, levels: Any) -> None:
+    three = Three(levels)
+
+    async def story() -> None:
+        await end(three.all, is_clean=True)
+        for machine in three.all:
+            machine.disk.rename(PARTITION, "/away")
+            machine.may_refuse = True
+        three.start()
+        await until(lambda: any(machine.has_refused for machine in three.all))
+        for machine in three.all:
+            machine.may_refuse = False
+        await end(three.all, is_clean=False)
+        three.start()
+        await until(lambda: all(machine.is_serving for machine in three.all))
+        await asyncio.sleep(2)
+        assert not any(machine.disk.exists(PARTITION) for machine in three.all)
+        one = three.all[1]
+        await end([one], is_clean=True)
+        if is_restored:
+            one.disk.rename("/away", PARTITION)
+        else:
+            one.disk.write_atomic(f"{DATA}/klamm.accept-loss", b"")
+        one.start()
+        assert await three.settled() == [int(is_restored)] * 3
+
+    three.run(story)
+
+
+def test_a_log_directory_is_left_out_on_all_nodes() -> None:
+    three = Three(**{"log.dirs": f"{MORE_DATA},{DATA}", "metadata.log.dir": DATA})
+
+    async def story() -> None:
+        await end(three.all, is_clean=True)
+        for machine in three.all:
+            machine.configure({"log.dirs": DATA})
+            machine.may_refuse = True
+        three.start()
+        await until(lambda: any(machine.has_refused for machine in three.all))
+        await end(three.all, is_clean=False)
+        for machine in three.all:
+            machine.configure({})
+        three.start()
+        assert await three.settled() == [1, 1, 1]
+
+    three.run(story)
+
+
+def test_new_metadata_on_all_nodes_sets_nothing_aside() -> None:
+    three = Three()
+
+    async def story() -> None:
+        await end(three.all, is_clean=True)
+        for machine in three.all:
+            machine.disk.remove_tree(f"{DATA}/__cluster_metadata-0")
+            machine.disk.votes.clear()
+            machine.may_refuse = True
+        three.start()
+        await asyncio.sleep(10)
+        assert any(machine.has_refused for machine in three.all)
+        assert all(machine.disk.exists(PARTITION) and not machine.is_serving for machine in three.all)
+
+    three.run(story)
+
+
+@pytest.mark.parametrize("is_clean", [True, False])
+def test_the_only_voter_that_once_was_not_keeps_its_partitions(is_clean: bool) -> None:
+    three = Three(has_dynamic_voters=True)
+
+    async def story() -> None:
+        (voter,) = await Voters(three.cluster, three.history, random.Random(1)).change_to(1)
+        await end([voter], is_clean=is_clean)
+        voter.start()
+        assert await three.settled() == [1, 1, 1]
+        assert not [name for name in voter.disk.list_directory(DATA) if name.endswith(("-stray", "-delete"))]
+
+    three.run(story)
