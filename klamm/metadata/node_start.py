@@ -9,6 +9,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.metadata_records import FeatureLevelRecord
 from klamm.kproto.schema import Message
 from klamm.log import checkpoint
+from klamm.log.dir_checkpoints import METADATA_TOPIC
 from klamm.metadata import features
 from klamm.metadata.controller.delegation_tokens import TokenSettings
 from klamm.metadata.controller.elections import ElectionSettings
@@ -27,6 +28,7 @@ from klamm.metadata.raft.voters import Voter, VoterEndpoint
 from klamm.metadata.snapshot_file import BOOTSTRAP_FILE, decode_snapshot
 from klamm.metadata.snapshots import SnapshotSettings
 from klamm.metadata.storage_format import (
+    ACCEPT_LOSS,
     METADATA_PARTITION_DIR,
     Storage,
     StorageError,
@@ -88,11 +90,19 @@ def read_log(storage: Storage, settings: MetadataSettings, log_dirs: LogDirs, hi
 
 
 def _check_empty_log(storage: Storage, settings: MetadataSettings, log_dirs: LogDirs, directory: LogDir) -> None:
-    """Raises StorageError, before the log is created, if no other controller can fill it and it must not be empty."""
+    """Raises StorageError, before the log is created, if it must not begin empty."""
+    path = f"{directory.path}/{METADATA_PARTITION_DIR}"
     voter_ids = [voter.node_id for voter in settings.static_voters]
     if voter_ids != [storage.node_id] and (voter_ids or _has_other_servers(settings)):
+        # Other controllers can fill it. But a second log would keep the first one from being used again.
+        known, accept = directory.read_checkpoint(checkpoint.RECOVERY_POINT), f"{directory.path}/{ACCEPT_LOSS}"
+        if known and (METADATA_TOPIC, 0) not in known and not any(map(log_dirs.disk.exists, (path, accept))):
+            raise StorageError(
+                f"{directory.path} has partitions, but did not have the metadata log at the last start: set "
+                "metadata.log.dir and log.dirs as before. To fetch the log from the other controllers instead, create "
+                f"the empty file {accept} and start again"
+            )
         return
-    path = f"{directory.path}/{METADATA_PARTITION_DIR}"
     for other in log_dirs.healthy:
         # Kafka creates empty checkpoints before it has metadata.
         recovery_points = f"{other.path}/{checkpoint.RECOVERY_POINT}"

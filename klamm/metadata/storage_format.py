@@ -25,6 +25,8 @@ from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
 from klamm.metadata.snapshot_file import BOOTSTRAP_FILE, encode_snapshot, file_name, find_snapshots
 
 METADATA_PARTITION_DIR = "__cluster_metadata-0"
+ACCEPT_LOSS = "klamm.accept-loss"
+"""With a file of this name in a log directory, one start goes on without what is missing. Kafka ignores the file."""
 
 
 class StorageError(Exception):
@@ -120,6 +122,11 @@ def _format_missing(log_dirs: LogDirs, existing: MetaProperties | None, options:
             raise StorageError(
                 f"{misplaced} exists, but the directory of the metadata log is {metadata_dir.path}: set "
                 f"metadata.log.dir={directory.path}"
+                + (
+                    ", or move that log elsewhere if it is the wrong one of the two"
+                    if has_metadata(metadata_dir)
+                    else ""
+                )
             )
     starts_quorum = options.is_standalone or options.is_only_voter or options.initial_voters.voters
     if existing is not None and metadata_dir.path not in log_dirs.directory_ids and starts_quorum:

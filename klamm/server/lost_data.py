@@ -15,7 +15,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.uuids import LOST_DIR, MIGRATING_DIR, UNASSIGNED_DIR
 from klamm.log import checkpoint
 from klamm.log.dir_checkpoints import METADATA_TOPIC
-from klamm.metadata.storage_format import StorageError, partitions_in
+from klamm.metadata.storage_format import ACCEPT_LOSS, StorageError, partitions_in
 from klamm.server.replication.directory_reports import ASSIGNMENTS_PER_REQUEST_MAX, send_assignments
 
 if TYPE_CHECKING:
@@ -27,8 +27,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-ACCEPT_LOSS: Final = "klamm.accept-loss"
-"""With a file of this name in a log directory, one start goes on without what is missing. Kafka ignores the file."""
 _APPLYING_MS: Final = 10.0
 _RETRY_MS: Final = 500.0
 _NAMES_MAX: Final = 5

@@ -142,6 +142,37 @@ def test_a_log_directory_is_left_out_on_all_nodes() -> None:
     three.run(story)
 
 
+def test_the_directory_of_the_metadata_log_is_left_out_on_all_nodes() -> None:
+    three = Three(**{"metadata.log.dir": MORE_DATA})
+
+    async def story() -> None:
+        await end(three.all, is_clean=True)
+        for machine in three.all:
+            machine.configure({"metadata.log.dir": DATA})
+            machine.may_refuse = True
+        three.start()
+        await until(lambda: all(machine.has_refused for machine in three.all))
+        for machine in three.all[1:]:
+            machine.configure({})
+        three.all[0].disk.write_atomic(f"{DATA}/klamm.accept-loss", b"")
+        three.start()
+        assert await three.settled() == [1, 1, 1]
+
+    three.run(story)
+
+
+def test_the_metadata_log_of_one_node_is_fetched_again() -> None:
+    three = Three()
+
+    async def story() -> None:
+        await end(three.all, is_clean=True)
+        three.all[0].disk.remove_tree(f"{DATA}/__cluster_metadata-0")
+        three.start()
+        assert await three.settled() == [1, 1, 1]
+
+    three.run(story)
+
+
 def test_new_metadata_on_all_nodes_sets_nothing_aside() -> None:
     three = Three()
 
