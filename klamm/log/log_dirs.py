@@ -29,7 +29,7 @@ from klamm.log.log_dir_description import LogDirDescription
 from klamm.log.meta_properties import MetaProperties
 from klamm.log.partition_metadata import InconsistentTopicId
 from klamm.log.rounds import Rounds
-from klamm.log.survey import AssignedDirectory, Survey
+from klamm.log.survey import REFILLING, AssignedDirectory, Survey
 
 if TYPE_CHECKING:
     from klamm.log.compaction import Cleaner
@@ -200,11 +200,14 @@ class LogDirs(Directories):
         topic_id: bytes,
         config: LogConfig,
         directory_id: bytes | None = None,
+        *,
+        is_refill: bool = False,
     ) -> PartitionLog:
         """Create a partition in the directory that the metadata names, or in the one with the fewest partitions.
 
-        Returns an existing log with that topic id. `directory_id` is None or UNASSIGNED_DIR for a new replica. Raises
-        KafkaError: KAFKA_STORAGE_ERROR, INCONSISTENT_TOPIC_ID.
+        Returns an existing log with that topic id. `directory_id` is None or UNASSIGNED_DIR for a new replica.
+        `is_refill`: the log replaces a lost one, until `end_refill`. Raises KafkaError: KAFKA_STORAGE_ERROR,
+        INCONSISTENT_TOPIC_ID.
         """
         log = self.logs.get((topic, partition))
         if log is not None:
@@ -219,9 +222,11 @@ class LogDirs(Directories):
                     reason = f"{directory.path} ignores the case of names, and has {other}: delete one of the topics"
                     raise KafkaError(errors.KAFKA_STORAGE_ERROR, reason)
                 self._deleted.settle_now(directory, (topic, partition))
-                log = recovery.open_log(
-                    directory, f"{directory.path}/{topic}-{partition}", topic, partition, config, topic_id=topic_id
-                )
+                path = f"{directory.path}/{topic}-{partition}"
+                if is_refill:
+                    self.disk.make_directory(path)
+                    self.disk.open(f"{path}/{REFILLING}", create=True).close()
+                log = recovery.open_log(directory, path, topic, partition, config, topic_id=topic_id)
             except InconsistentTopicId as error:
                 raise KafkaError(errors.INCONSISTENT_TOPIC_ID, str(error)) from None
             except OSError as error:
@@ -232,6 +237,14 @@ class LogDirs(Directories):
             self.add(log)
             return log
         raise KafkaError(errors.KAFKA_STORAGE_ERROR, f"no log directory is online for {topic}-{partition}")
+
+    def end_refill(self, topic: str, partition: int) -> None:
+        """The log of a lost replica counts again. Raises KAFKA_STORAGE_ERROR."""
+        if (log := self.logs.get((topic, partition))) is not None:
+            try:
+                self.disk.remove(f"{log.directory}/{REFILLING}")
+            except OSError as error:
+                raise log.log_dir.fail(error) from error
 
     def settling(self, topic: str, partition: int) -> Completion | None:
         """What `create` would wait for: work left from a deleted partition of that name. None if there is none."""

@@ -31,6 +31,8 @@ _logger = logging.getLogger(__name__)
 
 _NOT_OURS: Final = (f"{METADATA_TOPIC}-0", "remote-log-index-cache")
 """Other directories that Kafka has in a log directory."""
+REFILLING: Final = "klamm.refilling"
+"""A file in the new directory of a lost replica, until that is in sync. Kafka ignores it."""
 _FIRST_SEGMENT: Final = file_stem(0) + LOG_SUFFIX
 
 AssignedDirectory = Callable[[str, int, bytes | None], bytes | None]
@@ -166,13 +168,15 @@ class Survey:
         paths = [(plan.directory.disk, f"{plan.directory.path}/{first.key[0]}-{first.key[1]}") for plan in self.plans]
         return not any(disk.is_directory(path) and has_records(disk, path) for disk, path in paths)
 
-    def drop_empty(self, keys: Container[TopicPartition], directory_ids: Container[bytes]) -> None:
-        """Let `prepare` delete these partitions in these directories if they never had a record. Raises OSError."""
+    def drop_placeholders(self, keys: Container[TopicPartition]) -> None:
+        """Let `prepare` delete those of these partitions that were to be fetched again, and got no record.
+
+        Raises OSError.
+        """
         for plan in self.plans:
-            if self._ids.get(plan.directory.path, b"") not in directory_ids:
-                continue
+            disk = plan.directory.disk
             for found in [_Found(plan, *each) for each in plan.names if each[1][:2] in keys and not each[1].suffix]:
-                if not has_records(plan.directory.disk, found.path):
+                if disk.exists(f"{found.path}/{REFILLING}") and not has_records(disk, found.path):
                     plan.names.remove((found.name, found.parsed))
                     self._dropped.append(found)
 

@@ -62,8 +62,7 @@ class LostData:
         """Raises StorageError if the start would lose records. The metadata must be complete. Writes nothing."""
         replicas = list(self._missing())  # all: no log is open yet
         if lost := {replica.key for replica in replicas if self._is_lost(replica, self._node_id)}:
-            # The last start has made these for a leader that was gone, too. They must not count as a restored log.
-            survey.drop_empty(lost, self._last_directories())
+            survey.drop_placeholders(lost)  # they must not count as logs that the user has put back
         present = survey.present
         missing = [replica for replica in replicas if replica.key not in present]
         self._had_records = {r.key for r in missing if self._is_directory_gone(r) or survey.had_records(r.key)}
@@ -144,12 +143,8 @@ class LostData:
         home = replica.partition.directory(self._node_id)
         if home not in (UNASSIGNED_DIR, MIGRATING_DIR):
             return home not in self._online_ids()
-        return not self._online_ids().issuperset(self._last_directories())
-
-    def _last_directories(self) -> Sequence[bytes]:
-        """Those of this broker's registration; before it has registered, those of its last start."""
-        registration = self._broker.metadata.image.cluster.brokers.get(self._node_id)
-        return () if registration is None else registration.log_dirs
+        last_start = self._broker.metadata.image.cluster.brokers.get(self._node_id)
+        return last_start is not None and not self._online_ids().issuperset(last_start.log_dirs)
 
     def _is_lost(self, replica: _Replica, broker_id: int) -> bool:
         return replica.partition.directory(broker_id) == LOST_DIR

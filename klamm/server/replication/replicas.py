@@ -292,7 +292,7 @@ class Replicas(ReplicaIndex):
         requested = self.moves.requested_directory(*key) if existing is None else None
         try:
             directory = registration.directory(self._node_id) if requested is None else requested
-            opened = self._log_dirs.create(*key, tp.topic_id, config, directory)
+            opened = self._log_dirs.create(*key, tp.topic_id, config, directory, is_refill=tp in self._refilling)
         except TooManyOpenFiles as error:
             log.warning("cannot open %s-%d yet, retrying: %s", *key, error.message)
             self._unopened.add(tp)
@@ -361,6 +361,8 @@ class Replicas(ReplicaIndex):
         registered = registration.directory(self._node_id)
         is_moving = self.moves.check_directory(tp.name, tp.partition_id, registered)
         if actual is not None and actual != registered and not is_moving:
+            if registered == LOST_DIR:
+                self._log_dirs.end_refill(tp.name, tp.partition_id)
             self.report_directory(tp.topic_id, tp.partition_id, actual)
 
     def move(self, topic: str, index: int, path: str) -> int:
