@@ -63,7 +63,8 @@ class Model:
         self.log.increment_log_start_offset(self.start)
 
     def roll(self):
-        self.log.roll()
+        if self.log.active_segment.size:
+            self.log.roll()
 
     def transactions(self):
         """(producer, first offset, the marker or None)."""
