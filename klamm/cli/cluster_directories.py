@@ -33,7 +33,7 @@ from klamm.server.config.listeners import parse_listeners
 from klamm.server.config.local_cluster import CLIENTS, LocalNode, node_ids, refuse_reserved, settings_of
 from klamm.server.config.profiles import CONTROLLER, DEFAULT_HOST
 from klamm.server.config.properties import Property, escape_value
-from klamm.server.config.values import ConfigError
+from klamm.server.config.values import ConfigError, Paths
 from klamm.server.formatting import format_directories, parse_initial_controllers
 
 log = logging.getLogger(__name__)
@@ -138,7 +138,7 @@ def plan_nodes(options: ClusterOptions, nodes: Sequence[LocalNode] | None = None
     found = []
     for one in placed:
         settings = settings_of(one.node, all_nodes, options.settings, static_voters=options.in_memory)
-        settings["log.dirs"] = one.log_directory
+        settings["log.dirs"] = Paths.of(one.log_directory)
         # Report an invalid setting once, before any node starts.
         BrokerConfig.load(
             profile=options.profile,

@@ -136,9 +136,11 @@ def command_of(
     command = [sys.executable, "-P", "-m", "klamm", "start", "--config", node.settings_file, "--profile", args.profile]
     command += ["--ready-file", ready_file, "--log-format", args.log_format, "--log-level", args.log_level]
     command += ["--end-with", str(pipe)]
+    # In the file, a comma in the path would separate two directories.
+    command.append("--memory" if args.memory else f"--data-dir={node.log_directory}")
     before, after = (
         [f"{name}={value}" for name, value in given.items()] for given in (settings or {}, node.node.overrides)
     )
     for override in (*before, *args.override, *after):
         command += ["--override", override]
-    return command + (["--memory"] if args.memory else [])
+    return command

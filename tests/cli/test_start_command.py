@@ -262,7 +262,9 @@ def test_version_and_help() -> None:
     assert run("nonsense").returncode == 2
 
 
-def test_a_cluster_beside_modules_of_the_user_and_with_secrets_of_a_provider(tmp_path: Path) -> None:
+def test_a_cluster_in_an_odd_folder_with_modules_of_the_user_and_secrets_of_a_provider(tmp_path: Path) -> None:
+    tmp_path = tmp_path / "Example, Inc \\ ${x} Bücher"
+    tmp_path.mkdir()
     for name in ("queue", "json", "asyncio"):
         (tmp_path / f"{name}.py").write_text("raise SystemExit('the module of the user')")
     (tmp_path / "given.properties").write_text(
@@ -276,6 +278,7 @@ def test_a_cluster_beside_modules_of_the_user_and_with_secrets_of_a_provider(tmp
             assert (
                 client.ask(CreateTopicsRequest(topics=[topic]), 7, CreateTopicsResponse).topics[0].num_partitions == 7
             )
+    assert list(tmp_path.parent.rglob("meta.properties")) == [tmp_path / "klamm-data/node-1/data/meta.properties"]
     written = tmp_path / "klamm-data/node-1/server.properties"
     assert "delegation.token.secret.key=${env:KEY}\n" in written.read_text()
     assert written.stat().st_mode & 0o077 == 0
