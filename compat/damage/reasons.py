@@ -421,6 +421,8 @@ NODE_REASONS: dict[str, str] = {
     "ignores the file: leaders determine their high watermarks again",
     "bootstrap.checkpoint, emptied": _NOT_NEEDED,
     "bootstrap.checkpoint, garbage": _NOT_NEEDED,
+    "metadata log, emptied": "Kafka starts with new metadata and serves no partition; klamm refuses to start, so that "
+    "the log can be restored",
     "metadata log, epochs are garbage": "Kafka ends; klamm takes the epochs from the batches, as in any log",
     "partition.metadata, deleted": "Kafka renames the directory as a stray and serves an empty log instead; klamm "
     "serves the records, because the metadata has this replica here, and writes the file again",
