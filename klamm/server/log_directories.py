@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from klamm.server.config.node_settings import cordoned_paths
 from klamm.server.replication.directory_reports import DirectoryReports
@@ -14,9 +14,13 @@ if TYPE_CHECKING:
     from klamm.log.log_dir import LogDir
     from klamm.log.partition_log import PartitionLog
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
+    from klamm.seams import Timer
     from klamm.server.broker import Broker
 
 log = logging.getLogger(__name__)
+
+_CHECKPOINT_MS: Final = 100.0
+"""How soon new partitions are in a checkpoint, from which a start learns that their directories are missing."""
 
 
 class LogDirectories(Service):
@@ -26,6 +30,7 @@ class LogDirectories(Service):
         self._broker = broker
         self._fail = fail
         self._reports: DirectoryReports | None = None
+        self._checkpoint_timer: Timer | None = None
         broker.log_dirs.on_offline = self._offline
 
     async def start(self, image: MetadataImage) -> None:
@@ -47,8 +52,18 @@ class LogDirectories(Service):
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
         if delta.changes_broker_configs:
             self._cordon(image)
+        if delta.topics is not None and self._reports is not None and self._checkpoint_timer is None:
+            topics = delta.topics.changed_topics.values()
+            if any(index not in topic.image.partitions for topic in topics for index in topic.partition_changes):
+                self._checkpoint_timer = self._broker.clock.call_later(_CHECKPOINT_MS, self._checkpoint)
+
+    def _checkpoint(self) -> None:
+        self._checkpoint_timer = None
+        self._broker.log_dirs.checkpoint_high_watermarks()
 
     async def stop(self) -> None:
+        if self._checkpoint_timer is not None:
+            self._checkpoint_timer.cancel()
         if self._reports is not None:
             self._reports.close()
 

@@ -9,6 +9,7 @@ import pytest
 
 from compat.waiting import eventually
 from klamm.kproto.uuids import UNASSIGNED_DIR
+from klamm.log.checkpoint import HIGH_WATERMARK
 from klamm.log.memory_disk import MemoryDisk
 from klamm.metadata.storage_format import StorageError
 from klamm.server.node import Node
@@ -39,12 +40,12 @@ async def filled(*, is_clean: bool = True, **settings: str) -> Any:
     disk: Any = MemoryDisk()
     node = await start(disk, **settings)
     await node.stop()
-    node = await start(disk, **settings)
+    node = await start(disk, **settings, **{"replica.high.watermark.checkpoint.interval.ms": "3600000"})
     await create(node, "t", 2)
     await eventually(lambda: all(partition(node, "t", n).directories != (UNASSIGNED_DIR,) for n in range(2)))
     assert [append(node, n) for n in range(2)] == [0, 0]
     assert in_directory(node, "/first") == [0]
-    node.log_dirs.checkpoint_high_watermarks()
+    await eventually(lambda: node.log_dirs.directories[1].read_checkpoint(HIGH_WATERMARK))
     await (node.stop() if is_clean else node.halt())
     return disk
 

@@ -126,9 +126,10 @@ def _checkpoint(world: World, name: str) -> dict[Any, int]:
 def test_checkpoints(setting: str, name: str, interval_ms: int) -> None:
     async def story(world: World) -> float:
         await world.create_topic("t", flush_messages="1")
+        await world.until(lambda: ("t", 0) in _checkpoint(world, checkpoint.HIGH_WATERMARK))  # soon after the creation
         await world.produce("t", b"1", b"2", b"3")
         await delete_records(world, "t", 2)
-        return await world.until(lambda: ("t", 0) in _checkpoint(world, name))
+        return await world.until(lambda: _checkpoint(world, name).get(("t", 0), 0) > 0)
 
     took_ms = run(story, {setting: str(interval_ms)})
     assert took_ms <= interval_ms
