@@ -217,3 +217,13 @@ def test_a_child_that_cannot_be_started(tmp_path: Path, monkeypatch: pytest.Monk
     child = CleanerChild()
     with pytest.raises(ChildEnded):
         list(child.run(_plan(tmp_path / "p", _batches(2)), CleanerSettings(), lambda _: None, lambda: 0.0).groups())
+
+
+def test_the_child_imports_nothing_from_the_current_folder(
+    tmp_path: Path, children: list[CleanerChild], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "klamm.py").write_text("raise SystemExit('imported from the folder')")
+    monkeypatch.chdir(tmp_path)
+    children.append(CleanerChild())
+    run = children[0].run(_plan(tmp_path / "t-0", _batches(3)), CleanerSettings(), lambda _: None, lambda: 0.0)
+    assert [group.base_offset for group in run.groups()] == [0]
