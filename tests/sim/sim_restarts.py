@@ -45,8 +45,12 @@ class Voters:
         self._counts[f"restarts with {count} voters after a change"] += 1
         restarted = self._draw.sample(voters, self._draw.randint(1, count))
         await end(restarted, is_clean=self._draw.random() < 0.5)
+        before = _strays(restarted)
         for machine in restarted:
             machine.start()
+        await until(lambda: all(machine.is_serving for machine in restarted))
+        if strays := _strays(restarted) - before:  # clients do not notice it while another replica has the records
+            self._cluster.fail(f"a restart has set aside {sorted(strays)}")
 
     async def change_to(self, count: int) -> list[Machine]:
         while (voters := await self._step(count)) is None:
@@ -179,6 +183,12 @@ def _files(machine: Machine, directory: str) -> Iterator[tuple[str, bytes | None
             yield from _files(machine, path)
         else:
             yield path, machine.disk.read(path)
+
+
+def _strays(machines: list[Machine]) -> set[str]:
+    """Those of the topic that is never deleted."""
+    paths = (f"{machine.name}:{path}" for machine in machines for path, _ in _files(machine, ""))
+    return {path for path in paths if path.endswith("-stray") and "/t-" in path}
 
 
 def _sizes(machine: Machine) -> dict[str, int]:
