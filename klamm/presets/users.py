@@ -38,7 +38,9 @@ async def create_users(broker: Broker, chosen: Preset) -> None:
         await broker.controller.send(scram_credentials(broker.entropy, chosen, existing)).future()
 
 
-def scram_credentials(entropy: Entropy, chosen: Preset, existing: Collection[str]) -> AlterUserScramCredentialsRequest:
+def scram_credentials(
+    entropy: Entropy, chosen: Preset, existing: Collection[str] = ()
+) -> AlterUserScramCredentialsRequest:
     """The request that creates the users, except `existing` ones.
 
     These keep their passwords, and get no published one for another mechanism.
