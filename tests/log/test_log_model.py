@@ -86,7 +86,7 @@ class Model:
         for at, batch in list(enumerate(self.batches))[-8:]:
             if batch.first >= self.start:
                 offset, size = self.chance.choice((batch.first, batch.last)), self.chance.choice((1, 300, 1 << 20))
-                read = log.read(offset, size, max_offset=self.end, aborted=True)
+                read = log.read(offset, size, max_offset=self.end, aborted=True, copied=self.chance.random() < 0.5)
                 count = len(list(records.batches(bytes(read.data))))
                 expected = self.batches[at : at + max(count, 1)]
                 assert bytes(read.data) == b"".join(each.data for each in expected)
