@@ -25,12 +25,10 @@ from klamm.server.config.config_rules import KINDS
 from klamm.server.config.describe import (
     DYNAMIC_BROKER_LOGGER_CONFIG,
     ConfigEntry,
-    Synonym,
     describe_all,
     describe_default_broker,
     documentation_of,
 )
-from klamm.server.config.keys import STRING, TYPE_CODES
 from klamm.server.network.responses import RESPONSE_BYTES_MAX, too_large
 from klamm.steps import Work, in_parts
 
@@ -38,7 +36,7 @@ Result = DescribeConfigsResponse.DescribeConfigsResult
 Entry = Result.DescribeConfigsResourceResult
 Requested = DescribeConfigsRequest.DescribeConfigsResource
 
-_STRING = TYPE_CODES[STRING]
+_NO_TYPE = 0
 
 
 _RESOURCES_PER_STEP: Final = 64
@@ -111,7 +109,7 @@ class _Shapes:
         found = EncodedElements()
         for entry in _describe(self._broker, self._image, requested, names):
             shaped = _shape(entry, self._request.include_synonyms)
-            shaped.documentation = None
+            shaped.documentation = "" if kind is None else None  # loggers have an empty one
             if self._request.include_documentation and kind is not None:
                 shaped.documentation = documentation_of(kind, entry.name)
             found.add(1, encode_struct(DescribeConfigsResponse, shaped, self._version))
@@ -151,17 +149,9 @@ def _describe(broker: Broker, image: MetadataImage, requested: Requested, names:
 
 
 def _loggers(names: set[str]) -> list[ConfigEntry]:
-    """The levels of this process's loggers (KIP-412)."""
+    """The levels of this process's loggers (KIP-412). As in Kafka, they have neither a type nor synonyms."""
     return [
-        ConfigEntry(
-            name,
-            level,
-            DYNAMIC_BROKER_LOGGER_CONFIG,
-            _STRING,
-            False,
-            False,
-            (Synonym(name, level, DYNAMIC_BROKER_LOGGER_CONFIG),),
-        )
+        ConfigEntry(name, level, DYNAMIC_BROKER_LOGGER_CONFIG, _NO_TYPE, False, False, ())
         for name, level in log_levels.loggers().items()
         if not names or name in names
     ]
