@@ -84,6 +84,8 @@ def _is_current(place: Path, digest: str) -> bool:
 
 
 def _resolve(pom: Path, place: Path, digest: str) -> None:
+    if place.exists() and not (place / _STAMP).exists():
+        raise RuntimeError(f"{place} exists, but is not from this cache; move it, or set KLAMM_CACHE to another folder")
     maven = program("mvn")
     goals = ["dependency:copy-dependencies"]
     if "<artifactItems>" in pom.read_text():

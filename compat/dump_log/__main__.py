@@ -53,6 +53,8 @@ def main() -> int:
     parser.add_argument("--damaged", type=int, default=200, help="number of damaged copies (default: 200)")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="make the directories here and leave them")
     args = parser.parse_args()
+    if args.keep and args.keep.exists() and (args.keep.is_file() or any(args.keep.iterdir())):
+        parser.error(f"--keep {args.keep} must be a new or empty directory")
     place = args.keep or Path(tempfile.mkdtemp(prefix="dump-log-"))
     place.mkdir(parents=True, exist_ok=True)
     tools = Tools(place)

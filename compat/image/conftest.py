@@ -23,12 +23,9 @@ def engine() -> Engine:
 
 @pytest.fixture(scope="session")
 def service(engine: Engine, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]:
-    """The environment for programs that use Docker's API."""
-    before = set(engine.run("ps", "--all", "--quiet").split())
+    """The environment for programs that use Docker's API. Each removes its own containers."""
     with engine.service(tmp_path_factory.mktemp("engine")) as environment:
         yield environment
-    if left := set(engine.run("ps", "--all", "--quiet").split()) - before:
-        engine.run("rm", "--force", "--volumes", *left)
 
 
 @pytest.fixture

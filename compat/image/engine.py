@@ -6,6 +6,7 @@ testcontainers. Only the standard library is needed, so `make image` works witho
 
 from __future__ import annotations
 
+import atexit
 import json
 import os
 import resource
@@ -145,6 +146,8 @@ def _podman_settings() -> Path:
             [f"{prefix}/{name}" for prefix in prefixes for name in ("bin", "lib/podman", "libexec/podman")]
         ),
     )
-    path = Path(tempfile.gettempdir()) / f"klamm-podman-{os.getuid()}.conf"
+    folder = tempfile.mkdtemp(prefix="klamm-podman-")
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    path = Path(folder) / "containers.conf"
     path.write_text(text)
     return path

@@ -16,6 +16,7 @@ from kafka.admin import KafkaAdminClient, NewTopic
 
 from compat.image.engine import Engine
 from compat.ports import free_port
+from compat.scenario import free_name
 from compat.waiting import wait_until
 
 HERE = Path(__file__).resolve().parent
@@ -68,7 +69,7 @@ def running(name: str, engine: Engine, service: dict[str, str], directory: Path)
         addresses.append(f"localhost:{free}")
     file = directory / name
     file.write_text(text)
-    project = f"klamm-{file.stem}"
+    project = free_name(f"klamm-{file.stem}")
     command = [*compose_command(engine), "--project-name", project, "--file", str(file)]
 
     def run(*arguments: str) -> str:

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from compat.image.engine import IMAGE, Engine
+from compat.scenario import free_name
 from compat.waiting import wait_until
 
 _TOPICS = "kafka-topics --bootstrap-server localhost:9092"
@@ -54,7 +55,7 @@ def test_variables_arguments_and_a_mounted_file(engine: Engine, tmp_path: Path) 
     [("/var/lib/kafka/data", "/var/lib/kafka/data"), ("/bitnami/kafka", "/bitnami/kafka/data")],
 )
 def test_data_stay_in_a_volume(engine: Engine, volume: str, directory: str) -> None:
-    name = f"klamm-test{volume.replace('/', '-')}"
+    name = free_name("klamm-test")
     option = f"{name}:{volume}"
     try:
         with running(engine, "--volume", option) as container:

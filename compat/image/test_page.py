@@ -13,6 +13,7 @@ from kafka import KafkaConsumer, KafkaProducer
 from compat.image.engine import IMAGE, Engine
 from compat.image.test_image import running
 from compat.ports import free_port
+from compat.scenario import free_name
 
 HERE = Path(__file__).resolve().parent
 PAGE = (HERE.parent.parent / "docs" / "containers.md").read_text()
@@ -49,7 +50,10 @@ def test_snippets_are_lines_of_tested_files() -> None:
 
 @pytest.mark.parametrize("command", COMMANDS)
 def test_command(engine: Engine, command: str, tmp_path: Path) -> None:
-    first, *following = command.splitlines()
+    name = free_name("kafka")  # the user may have a container with the name of the page
+    first, *following = (
+        command.replace("--name kafka", f"--name {name}").replace("cp kafka:", f"cp {name}:").splitlines()
+    )
     found = re.fullmatch(rf"docker run (.*--publish (\d+):\d+.*) {re.escape(IMAGE)}", first)
     assert found is not None
     port = free_port() if "ADVERTISED" in command else int(found[2])
@@ -80,7 +84,7 @@ def test_service_of_a_github_job(engine: Engine) -> None:
 def test_service_of_a_gitlab_job(engine: Engine) -> None:
     """The job runs in a container beside the service, which has an alias."""
     (alias,) = re.findall(r"alias: (\w+)", (HERE / "ci" / "gitlab.yaml").read_text())
-    network = "klamm-test-gitlab"
+    network = free_name("klamm-test-gitlab")
     engine.run("network", "create", network)
     try:
         with running(engine, "--network", network, "--network-alias", alias):

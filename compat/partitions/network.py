@@ -57,7 +57,7 @@ class Network:
 
     def __init__(self, nodes: Sequence[int]) -> None:
         self._nodes = list(nodes)
-        self._mark = os.getpid() % 10_000
+        self._mark = os.getpid()
         self._subnet = _free_subnet()
         self._bridge = f"klamm-{self._mark}"
         self._addresses_of_hardware: dict[int, str] = {}
