@@ -19,11 +19,11 @@ if str(_ROOT) not in sys.path:
     sys.path.insert(0, str(_ROOT))
 
 from compat.client_libraries import Library  # noqa: E402
-from compat.external import ExternalTarget  # noqa: E402
+from compat.external import DISPOSABLE_HELP, ExternalTarget, interrupt_on_signals  # noqa: E402
+from compat.guard.gate import NOT_CONFINED, gated  # noqa: E402
 from compat.java.tools import Tools  # noqa: E402
-from compat.targets import KafkaTarget, KlammTarget  # noqa: E402
+from compat.targets import KafkaTarget, KlammTarget, Target  # noqa: E402
 
-AnyTarget = KlammTarget | KafkaTarget | ExternalTarget
 _KINDS: dict[str, Callable[[], KlammTarget | KafkaTarget]] = {"klamm": KlammTarget, "kafka": KafkaTarget}
 _TIMEOUT_S = 300
 # Directories of brokers that served a failed test: they stay for whoever looks into it.
@@ -44,12 +44,16 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         default="klamm",
         help="the broker under test: klamm, kafka, or HOST:PORT of one that runs",
     )
+    group.addoption("--disposable", action="store_true", help=DISPOSABLE_HELP)
     group.addoption("--client", metavar="FOLDER", help="in test_clients.py: only this client library")
     group.addoption("--allow-missing", action="store_true", help="skip tests whose programs are not installed")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "needs(*programs): programs on the path without which the test fails")
+    config.addinivalue_line("markers", "confined: uses only names of `free_name`, so it runs on a guarded server")
+    if ":" in config.getoption("--target", "") + config.getoption("--pair", ""):
+        interrupt_on_signals()
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -72,6 +76,9 @@ def _client_of(item: pytest.Item) -> str | None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
+    is_guarded = ":" in item.config.getoption("--target", "") and not item.config.getoption("--disposable")
+    if is_guarded and "target" in getattr(item, "fixturenames", ()) and not item.get_closest_marker("confined"):
+        pytest.skip(NOT_CONFINED)
     wanted = {name for marker in item.iter_markers("needs") for name in marker.args}
     if missing := sorted(name for name in wanted if shutil.which(name) is None):
         reason = f"not installed: {', '.join(missing)}"
@@ -93,12 +100,13 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     return report
 
 
-def _run(request: pytest.FixtureRequest, *, is_shared: bool) -> Iterator[AnyTarget]:
+def _run(request: pytest.FixtureRequest, *, is_shared: bool) -> Iterator[Target]:
     spec = request.config.getoption("--target")
     if spec not in _KINDS:
         if not is_shared:
             pytest.skip(f"needs a broker of its own; {spec} runs already")
-        with ExternalTarget(spec) as running:
+        server = ExternalTarget(spec, is_disposable=request.config.getoption("--disposable"))
+        with server, gated(server) as (running, _):
             yield running
         return
     broker = _KINDS[spec]()
@@ -116,13 +124,13 @@ def _run(request: pytest.FixtureRequest, *, is_shared: bool) -> Iterator[AnyTarg
 
 
 @pytest.fixture(scope="module")
-def target(request: pytest.FixtureRequest) -> Iterator[AnyTarget]:
+def target(request: pytest.FixtureRequest) -> Iterator[Target]:
     """A running broker, the same one for all tests of the module. After a failure its directory is kept."""
     yield from _run(request, is_shared=True)
 
 
 @pytest.fixture
-def fresh_target(request: pytest.FixtureRequest) -> Iterator[AnyTarget]:
+def fresh_target(request: pytest.FixtureRequest) -> Iterator[Target]:
     """A running broker of the test's own. After a failure its directory is kept."""
     yield from _run(request, is_shared=False)
 

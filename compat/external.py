@@ -1,29 +1,66 @@
-"""A broker that runs already, wherever it is: it can be asked, but neither stopped nor looked into."""
+"""A server that runs already. It cannot be stopped or looked into, and `compat.guard` protects its owner's data."""
 
 from __future__ import annotations
 
+import re
+import secrets
+import signal
 import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 from compat.access import OPEN, Access, connect
+from compat.guard.cleanup import clean_up
+from compat.guard.client import Client, Server, Unsuitable
+from compat.guard.rules import Guard, new_prefix
 from compat.targets import Startable
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
-from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 
 _ANSWER_TIMEOUT_S = 10.0
+DISPOSABLE_HELP = "allow everything on a running server, also changes to its settings, ACLs, users and other topics"
 
 
-class Unsuitable(RuntimeError):
-    """What is wanted takes a broker of one's own."""
+def interrupt_on_signals() -> None:
+    """Treat SIGTERM and SIGHUP like Ctrl-C, so that a run still cleans up."""
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, _interrupt)
+
+
+def _interrupt(number: int, frame: object) -> None:
+    raise KeyboardInterrupt(number)
+
+
+@contextmanager
+def _as_runtime_error(bootstrap: str) -> Iterator[None]:
+    try:
+        yield
+    except (KafkaError, PermissionError) as error:
+        raise RuntimeError(f"{bootstrap}: {error}") from error
+    except (OSError, ProtocolError) as error:
+        raise RuntimeError(f"no answer from {bootstrap}: {error}") from error
 
 
 class ExternalTarget(Startable):
-    """The server behind `bootstrap` ("host:port"), as a target. What needs its process or its disk is refused."""
+    """The server at `bootstrap` ("host:port") as a target. Unless it is disposable, all requests pass a guard."""
 
-    def __init__(self, bootstrap: str, access: Access | None = None) -> None:
+    def __init__(self, bootstrap: str, access: Access | None = None, *, is_disposable: bool = False) -> None:
+        if not (address := re.fullmatch(r"[^,\s/]+:([0-9]{1,5})", bootstrap)) or int(address[1]) > 65535:
+            raise ValueError(f"{bootstrap!r} must have the form HOST:PORT, with one address")
         self.name = self.bootstrap = bootstrap
         self.access = access or OPEN
-        self.node_id = -1
+        self.server = Server(bootstrap, None if is_disposable else Guard(new_prefix()), self.access)
+        self.replicas = 1
+        """The replication factor of new topics; `find_placement` sets it."""
+        self._assignment: list[int] = []
+
+    @property
+    def node_id(self) -> int:
+        return self.server.home
 
     @property
     def data_dir(self) -> Path:
@@ -43,19 +80,50 @@ class ExternalTarget(Startable):
 
     def start(self) -> None:
         """It must answer; RuntimeError if not."""
-        try:
+        with _as_runtime_error(self.bootstrap):
             with connect(self.bootstrap, _ANSWER_TIMEOUT_S, "compat-ready", self.access) as wire:
                 answer = wire.ask(ApiVersionsRequest(), 0, ApiVersionsResponse)
-                cluster = wire.ask(MetadataRequest(topics=[]), 1, MetadataResponse)
-        except PermissionError as error:
-            raise RuntimeError(f"{self.bootstrap}: {error}") from error
-        except OSError as error:
-            raise RuntimeError(f"no answer from {self.bootstrap}: {error}") from error
+            self.server.look()
         if answer.error_code:
             raise RuntimeError(f"{self.bootstrap} answers ApiVersions with error {answer.error_code}")
-        port = int(self.bootstrap.rpartition(":")[2])
-        here = sorted(cluster.brokers, key=lambda broker: broker.port != port)
-        self.node_id = here[0].node_id if here else -1
+
+    def find_placement(self) -> None:
+        """Create topics to learn the replication factor, and whether one broker may lead all partitions.
+
+        Raises RuntimeError if the server does not create topics, or if it is guarded and does not delete them.
+        """
+        name = f"{self.server.guard.prefix if self.server.guard else new_prefix()}probe-{secrets.token_hex(3)}"
+        others = sorted(self.server.brokers.keys() - {self.node_id})
+        with _as_runtime_error(self.bootstrap), Client(self.server) as client:
+
+            def create(suffix: str, **placement: Any) -> Any:
+                row = {"name": f"{name}-{suffix}", "num_partitions": 1, "assignments": [], "configs": [], **placement}
+                return client.call("CreateTopics", topics=[row], timeout_ms=30000).topics[0]
+
+            default = created = create("default", replication_factor=-1)
+            self.replicas = default.replication_factor if default.replication_factor > 0 else -1
+            for replicas in dict.fromkeys((min(3, 1 + len(others)), 1)):  # a policy may demand more than the default
+                if created.error_code:
+                    self.replicas, created = replicas, create(str(replicas), replication_factor=replicas)
+            if created.error_code:
+                cause = f"{errors.name_of(default.error_code)} ({default.error_message})"
+                raise RuntimeError(f"{self.bootstrap} refuses to create the topic {default.name}: {cause}")
+            if self.server.guard:
+                topics = {"topic_names": [created.name], "topics": [{"name": created.name}]}
+                if code := client.call("DeleteTopics", timeout_ms=30000, **topics).responses[0].error_code:
+                    cause = f"{errors.name_of(code)}; the run could not remove its topics"
+                    raise RuntimeError(f"{self.bootstrap} refuses to delete the topic {created.name}: {cause}")
+            if others and self.replicas > 0:
+                self._assignment = [self.node_id, *others][: self.replicas]
+                if create("assigned", **self.placement(1)).error_code:
+                    self._assignment = []
+
+    def placement(self, partitions: int) -> dict[str, Any]:
+        """The fields of CreateTopics for a new topic. With one leader, a request can name several partitions."""
+        if not self._assignment:
+            return {"num_partitions": partitions, "replication_factor": self.replicas}
+        rows = [{"partition_index": index, "broker_ids": self._assignment} for index in range(partitions)]
+        return {"num_partitions": -1, "replication_factor": -1, "assignments": rows}
 
     def is_there(self) -> bool:
         """Whether anybody accepts a connection."""
@@ -67,13 +135,10 @@ class ExternalTarget(Startable):
         return True
 
     def stop(self) -> None:
-        """It stays."""
+        """The server goes on. Removes what the run has created; raises RuntimeError if something is left."""
+        clean_up(self.server)
 
-    def kill(self) -> None:
-        """It stays."""
-
-    def remove(self) -> None:
-        """It stays."""
+    kill = remove = stop
 
     def restart(self, kill: bool = False) -> None:
         raise self._refused("it cannot be killed" if kill else "it cannot be restarted")

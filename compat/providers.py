@@ -63,8 +63,13 @@ def klamm_defaults() -> dict[str, str]:
     return {key: value for key, value in KAFKA_DEFAULTS.items() if key != "process.roles"}
 
 
-def make(name: str, settings: Mapping[str, str], provider: str = "auto", access: Access | None = None) -> OwnedTarget:
-    """A target that has not been started. `access`: the credentials for HOST:PORT."""
+def make(
+    name: str, settings: Mapping[str, str], provider: str = "auto", access: Access | None = None, *,
+    is_disposable: bool = False,
+) -> OwnedTarget:  # fmt: skip
+    """A target that has not been started. `access` and `is_disposable` are for HOST:PORT."""
+    if ":" in name:
+        return ExternalTarget(name, access, is_disposable=is_disposable)
     if name == "klamm":
         return PlainKlamm({**klamm_defaults(), **settings})
     if name.startswith("kafka"):
@@ -72,8 +77,6 @@ def make(name: str, settings: Mapping[str, str], provider: str = "auto", access:
         if release not in RELEASES:
             raise ValueError(f"no release of Kafka is called {name}; known are {', '.join(names())}")
         return _kafka(release, settings, provider)
-    if ":" in name:
-        return ExternalTarget(name, access)
     raise ValueError(f"{name!r} is neither {', '.join(names())} nor HOST:PORT")
 
 

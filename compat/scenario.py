@@ -6,6 +6,7 @@ so that all clients are held to the same rule: each acknowledged record is read 
 
 from __future__ import annotations
 
+import os
 import random
 import threading
 import time
@@ -92,9 +93,12 @@ class Client(Protocol):
     def consumer(self, bootstrap: str, *, group: str | None, protocol: str = "eager") -> Consumer: ...
 
 
+PREFIX_VARIABLE = "KLAMM_COMPAT_PREFIX"
+
+
 def free_name(stem: str) -> str:
-    """A topic or group name that no other test uses."""
-    return f"{stem}-{uuid.uuid4().hex[:10]}"
+    """A topic or group name that no other test uses. On a guarded server it has the prefix of the run."""
+    return f"{os.environ.get(PREFIX_VARIABLE, '')}{stem}-{uuid.uuid4().hex[:10]}"
 
 
 def make_records(client: Client, count: int, seed: int = 1) -> list[Record]:

@@ -21,7 +21,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from compat.allow_list import Lists, held
-from compat.external import ExternalTarget
+from compat.external import DISPOSABLE_HELP, ExternalTarget, interrupt_on_signals
+from compat.guard.gate import NOT_CONFINED, gated
 from compat.kafka_jars import ROOT
 from compat.scenario import free_name
 from compat.suites import Result, Suite
@@ -42,6 +43,8 @@ class Script(NamedTuple):
     run: Callable[[str, str], Outcomes]
     needs: Sequence[str] = ()
     packages: Sequence[str] = ()
+    is_confined: bool = False
+    """It changes only topics, groups and transactional ids with that prefix, so it runs on a guarded server."""
 
     def recorded(self) -> Outcomes:
         """The outcomes on real Kafka by step; none before the first `--record`."""
@@ -101,7 +104,8 @@ class Script(NamedTuple):
                 return Result([], {}, {test: f"{why} [not run]" for test, why in lists.later.items()})
             return lists.sorted_out(target.name, self.compare(target.bootstrap))
 
-        return Suite(self.name, self.version, run, needs=self.needs, packages=self.packages)
+        confined = run if self.is_confined else None
+        return Suite(self.name, self.version, run, needs=self.needs, packages=self.packages, run_confined=confined)
 
 
 _NOTHING = object()
@@ -164,6 +168,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("scripts", nargs="*", metavar="SCRIPT", help=f"all, or some of {', '.join(scripts)}")
     parser.add_argument("--target", default="klamm", help="klamm, kafka, or HOST:PORT")
+    parser.add_argument("--disposable", action="store_true", help=DISPOSABLE_HELP)
     parser.add_argument("--record", action="store_true", help="write the outcomes down as real Kafka's")
     options = parser.parse_args()
     if options.record and options.target != "kafka":
@@ -172,13 +177,20 @@ def main() -> int:
         parser.error(f"no such script: {', '.join(unknown)}")
     kind = _KINDS.get(options.target)
     status = 0
-    with kind() if kind is not None else ExternalTarget(options.target) as target:
+    try:
+        broker = kind() if kind is not None else ExternalTarget(options.target, is_disposable=options.disposable)
+    except ValueError as error:
+        parser.error(f"--target {error}")
+    interrupt_on_signals()
+    with broker, gated(broker) as (target, _):
         for name in options.scripts or scripts:
             script = scripts[name]
             began = time.monotonic()
             if options.record:
                 script.record(script.run(target.bootstrap, free_name(name.replace("_", "-"))))
                 print(f"{name}: recorded in {time.monotonic() - began:.1f} s")
+            elif kind is None and not options.disposable and not script.is_confined:
+                print(f"{name}: skipped: {NOT_CONFINED}")
             else:
                 status |= check(script, target)
     return status

@@ -54,6 +54,8 @@ class Suite:
     packages: Sequence[str] = ()
     """Python packages that must be installed."""
     is_short: bool = False
+    run_confined: Callable[[Target], Result] | None = None
+    """Runs those of its tests that use only names of `scenario.free_name`: no others run on a guarded server."""
 
     def missing(self) -> list[str]:
         """The programs and packages that are not installed."""
@@ -118,7 +120,7 @@ def _not_run(target: Target) -> Result:
 
 
 def run_pytest(target: Target, *arguments: str, timeout_s: float = 540) -> Result:
-    """The result of `pytest ... --target HOST:PORT` with a running broker.
+    """The result of `pytest ... --target HOST:PORT` with a broker of the run, or with the gate of a guarded one.
 
     Tests that restart their broker (fixture `fresh_target`) are skipped.
     """
@@ -126,7 +128,7 @@ def run_pytest(target: Target, *arguments: str, timeout_s: float = 540) -> Resul
         report = Path(place) / "report.xml"
         command = [
             sys.executable, "-m", "pytest", *arguments, "--target", target.bootstrap, "-q", "-p", "no:cacheprovider",
-            f"--junitxml={report}",
+            "--disposable", f"--junitxml={report}",
         ]  # fmt: skip
         done = subprocess.run(
             command, cwd=ROOT, env=dict(os.environ), stdin=subprocess.DEVNULL, capture_output=True, text=True,
@@ -151,6 +153,7 @@ def pytest_suite(
         _HERE / folder / "pytest.allow",
         needs,
         (*_TESTING, *packages),
+        run_confined=lambda target: run_pytest(target, "--client", folder, "-m", "confined", *map(str, paths)),
     )
 
 

@@ -9,6 +9,8 @@ import pytest
 from compat import scenario
 from compat.client_libraries import LIBRARIES, Library
 
+pytestmark = pytest.mark.confined
+
 
 @pytest.fixture(
     scope="module",

@@ -31,8 +31,11 @@ class Card:
         self._kinds: dict[str, Counter[str]] = defaultdict(Counter)
 
     def add(self, name: str, steps: Sequence[Step], differences: Sequence[Difference],
-            cut: str = "") -> list[Difference]:  # fmt: skip
-        """Count one case; gives its unexplained differences. `cut`: why it ended before its end."""
+            cut: str = "", skipped: Mapping[str, int] | None = None) -> list[Difference]:  # fmt: skip
+        """Count one case, and return its unexplained differences.
+
+        `cut`: why it ended early. `skipped`: reason -> the number of steps that were not taken.
+        """
         self.cases += 1
         verdicts = ["equal"] * len(steps)
         unexplained, numbers = [], set()
@@ -54,6 +57,8 @@ class Card:
         row: dict[str, Any] = {"case": name, **counts, "known": sorted(numbers)}
         if cut:
             row["cut"] = cut
+        if skipped:
+            row["skipped"] = dict(skipped)
         if unexplained:
             row["differences"] = describe(unexplained)[:_LINES_A_CASE]
         self._by_case.append(row)
@@ -84,6 +89,7 @@ class Card:
             "cases": self.cases,
             "answers": sum(map(self.total, VERDICTS)),
             **{verdict: self.total(verdict) for verdict in VERDICTS},
+            "skipped": sum(sum(row.get("skipped", {}).values()) for row in self._by_case),
             "api_versions": rows,
             "by_case": self._by_case,
             "differing": {api: dict(kinds.most_common(_KINDS_AN_API)) for api, kinds in sorted(self._kinds.items())},

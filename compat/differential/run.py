@@ -2,6 +2,7 @@
 
 A step is recorded with the normal form of its answer, or with how the connection ended. What a case sets up is not
 recorded: it must succeed. A `Plan` says which versions are asked; what both brokers do not serve is not asked at all.
+With a server that the kit did not start, requests pass `compat.guard`, and a step that it refuses is `Skipped`.
 """
 
 from __future__ import annotations
@@ -15,22 +16,25 @@ from typing import Any, NamedTuple, TypeVar
 
 from compat.access import OPEN, Access, connect
 from compat.external import ExternalTarget
+from compat.fitting import fit
+from compat.guard.client import Client, Server, Unsuitable, error_codes
+from compat.guard.rules import READS, Guard, Refused, api_of
 from compat.providers import OwnedTarget
 from compat.targets import ProcessTarget
-from klamm.kproto import records
+from klamm.kproto import errors, records
 from klamm.kproto.apis import APIS
 from klamm.kproto.catalog import message_class
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
+from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.record_encoding import Record
-from klamm.kproto.schema import Field, Message, Struct
+from klamm.kproto.schema import Message
 from klamm.kproto.uuids import uuid_text
 from klamm.proxy.normal import Json, Names, normal_form
 from klamm.testing.wire import WireClient
 
-S = TypeVar("S", bound=Struct)
 M = TypeVar("M", bound=Message)
 
 ANSWER_TIMEOUT_S = 20.0
@@ -39,6 +43,19 @@ TIMESTAMP = 1_600_000_000_000
 """The timestamps of the records of all cases begin here: long ago, so that no rule takes them for the present."""
 
 _AFTER_FRAME_S = 0.3
+_AFTER_SKIP_S = 4.0
+"""After a skipped step, what a case waits for may never happen."""
+_DENIED = {
+    errors.POLICY_VIOLATION: "a policy of the server",
+    errors.TOPIC_AUTHORIZATION_FAILED: "the ACLs of the server",
+    errors.GROUP_AUTHORIZATION_FAILED: "the ACLs of the server",
+    errors.CLUSTER_AUTHORIZATION_FAILED: "the ACLs of the server",
+    errors.TRANSACTIONAL_ID_AUTHORIZATION_FAILED: "the ACLs of the server",
+}
+"""Errors that are decisions of a server's owner."""
+_NOT_DENIED = {("DeleteRecords", errors.POLICY_VIOLATION), ("Produce", errors.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)}
+"""Kafka's own errors for a compacted topic, and for a transactional batch without a transactional id."""
+_OF_THE_OWNER = ("DescribeAcls", "DescribeClientQuotas", "DescribeUserScramCredentials")
 
 ON_CONTROLLER = " @controller"
 CLOSED = "closed"
@@ -55,6 +72,12 @@ class Step(NamedTuple):
     version: int
     note: str
     outcome: Json
+
+
+class Skipped(NamedTuple):
+    """The outcome of a step that was not taken."""
+
+    reason: str
 
 
 class Topic(NamedTuple):
@@ -77,6 +100,8 @@ class Plan(NamedTuple):
     """Only the lowest and the highest version, and few random requests."""
     token: str = ""
     """Stands before the names of topics and groups, for brokers that have served other runs."""
+    prefix: str = ""
+    """The prefix of the run, if one of the brokers is guarded. The other one then skips the same steps."""
 
     def on_controller(self) -> Plan:
         """The same for requests to the controllers."""
@@ -92,25 +117,6 @@ class Plan(NamedTuple):
     def allows(self, request: type[Message], version: int) -> bool:
         """Whether both brokers serve that version."""
         return self.served is None or version in self.served.get(request.__schema__.key, ())
-
-
-def fit(cls: type[S], version: int, **values: Any) -> S:
-    """A struct with those of the values that `version` has a place for; dicts stand for the structs inside."""
-    fields = {field.name: field for field in cls.__schema__.fields}
-    kept = {}
-    for name, value in values.items():
-        field = fields[name]
-        if field.exists_in(version) or field.tagged_in(version):
-            kept[name] = _fit_inside(field, version, value)
-    return cls(**kept)
-
-
-def _fit_inside(field: Field, version: int, value: Any) -> Any:
-    if field.struct is None or value is None:
-        return value
-    if field.array:
-        return [fit(field.struct, version, **item) for item in value]
-    return fit(field.struct, version, **value)
 
 
 def batch(*values: bytes | None, **options: Any) -> bytes:
@@ -136,17 +142,19 @@ class Peer:
         self._plan = run.plan.on_controller() if listener else run.plan
         self.client_id = client_id
         self.timeout_s = ANSWER_TIMEOUT_S
-        self._wire: WireClient | None = None
+        self._wire: WireClient | Client | None = None
 
     def versions(self, request: type[Message], low: int = 0, high: int = 99) -> Sequence[int]:
         """The versions of an API to ask here, between two bounds."""
         return self._plan.versions(request, low, high)
 
-    def wire(self) -> WireClient:
+    def wire(self) -> WireClient | Client:
         """The connection."""
         if self._wire is None:
-            access = target.access if isinstance(target := self._run.target, ExternalTarget) else self._access or OPEN
-            self._wire = connect(self._bootstrap, self.timeout_s, self.client_id, access)
+            if self._run.server is not None and not self._listener:
+                self._wire = Client(self._run.server, self.client_id, self.timeout_s)
+            else:
+                self._wire = connect(self._bootstrap, self.timeout_s, self.client_id, self._access or OPEN)
         return self._wire
 
     @contextmanager
@@ -162,7 +170,7 @@ class Peer:
         """Send a request (`fit`) without waiting; `receive` takes what this gives."""
         if not self._plan.allows(cls, version):
             raise NotServed(f"{self._name(cls)} {version} is not served by both")
-        return self.wire().send(fit(cls, version, **values), version)
+        return self.wire().send(self._run.request(cls, version, values), version)
 
     def receive(
         self, response: type[M], version: int, correlation_id: int, note: str = "", show: Show | None = None
@@ -171,7 +179,10 @@ class Peer:
         answer: M | None = None
         try:
             answer = self.wire().receive(response, version, correlation_id)
+            self._run.check_allowed(answer)
             outcome = show(answer) if show is not None else normal_form(answer, version, self._run.names)
+        except Refused as error:
+            outcome = Skipped(str(error))
         except TimeoutError:
             outcome = SILENT
             self.close()
@@ -190,6 +201,9 @@ class Peer:
         response = message_class(f"{name}Response")
         try:
             correlation_id = self.send(cls, version, **values)
+        except Refused as error:
+            self._run.record(self._name(cls), version, note, Skipped(str(error)))
+            return None
         except OSError:
             self.close()
             self._run.record(self._name(cls), version, note, CLOSED)
@@ -217,9 +231,15 @@ class Run:
         self.names = Names(port, "", f"{plan.token}{case}", now_ms=[time.time() * 1000])
         self.names.host = target.bootstrap.rpartition(":")[0]
         self.names.node_id = target.node_id
-        if not isinstance(target, ExternalTarget):
+        self.server = Server(target.bootstrap, Guard(plan.prefix)) if plan.prefix else None
+        if isinstance(target, ExternalTarget):
+            self.server = target.server
+            self.names.brokers = target.server.brokers
+        else:
             self.names.data_dir = str(target.data_dir)
             self.names.controller_port = target.controller_port
+        self.last_skip = ""
+        """The reason of the last skipped step."""
         self.steps: list[Step] = []
         self._peers: list[Peer] = []
         self._topics = 0
@@ -227,6 +247,31 @@ class Run:
 
     def record(self, api: str, version: int, note: str, outcome: Json) -> None:
         self.steps.append(Step(api, version, note, outcome))
+        if isinstance(outcome, Skipped):
+            self.last_skip = outcome.reason
+
+    def request(self, cls: type[M], version: int, values: Mapping[str, Any]) -> M:
+        """Build a request (`fit`), and note the names in it."""
+        if self.names.requested is not None:
+            self.names.requested.update(_texts(values))
+        return fit(cls, version, **values)
+
+    def bypass_guard(self, what: str) -> None:
+        """Call this before sending anything that is not a single request. Raises Refused if there is a guard."""
+        if self.plan.prefix or (self.server is not None and self.server.guard is not None):
+            raise Refused(f"the guard cannot check {what}")
+        if isinstance(self.target, ExternalTarget) and self.target.access != OPEN:
+            raise NotServed(f"{what} cannot go through TLS or SASL")
+
+    def check_allowed(self, response: Message) -> None:
+        """Raises Refused or, after a write, Unsuitable if the response is up to the owner of a running server."""
+        api = api_of(response)
+        if self.plan.prefix and api in _OF_THE_OWNER:
+            raise Refused(f"{api} shows what the owner of the server has set")
+        if isinstance(self.target, ExternalTarget):
+            for code in sorted(error_codes(response) & _DENIED.keys()):
+                if (api, code) not in _NOT_DENIED:
+                    raise (Refused if api in READS else Unsuitable)(f"{api} is denied by {_DENIED[code]}")
 
     def peer(self, client_id: str) -> Peer:
         """A client with a connection of its own."""
@@ -242,7 +287,7 @@ class Run:
 
     def controller(self) -> Peer:
         """A client of the controller's listener; its answers count as those of "API @controller"."""
-        if isinstance(self.target, ExternalTarget):
+        if isinstance(self.target, ExternalTarget) or self.plan.prefix:
             raise NotServed("the controller's listener of a server elsewhere is not known")
         return self._peer(Peer(self, "compat", f"127.0.0.1:{self.target.controller_port}", ON_CONTROLLER))
 
@@ -269,7 +314,9 @@ class Run:
         name = cls.__schema__.name.removesuffix("Request")
         if not self.plan.allows(cls, version):
             raise NotServed(f"{name} {version} is not served by both")
-        return self.client.wire().ask(fit(cls, version, **values), version, message_class(f"{name}Response"))
+        response = self.client.wire().ask(self.request(cls, version, values), version, message_class(f"{name}Response"))
+        self.check_allowed(response)
+        return response
 
     def new_name(self, of: str = "topic") -> str:
         """A name that is new on this broker and the same on the other one."""
@@ -287,6 +334,8 @@ class Run:
             "assignments": [],
             "configs": rows,
         }
+        if isinstance(self.target, ExternalTarget):
+            asked |= self.target.placement(partitions)
         created = self.quiet(CreateTopicsRequest, 7, topics=[asked], timeout_ms=30000).topics[0]
         if created.error_code:
             raise RuntimeError(f"{name}: error {created.error_code}, {created.error_message}")
@@ -297,10 +346,25 @@ class Run:
     def wait_for(self, name: str, partitions: int = 1) -> None:
         """Wait until the broker leads all partitions of a topic: metadata reaches it after the controller answers."""
         rows = [{"partition_index": i, "timestamp": -1} for i in range(partitions)]
-        for _ in self.attempts(f"{name} has no leader"):
-            answer = self.quiet(ListOffsetsRequest, 1, replica_id=-1, topics=[{"name": name, "partitions": rows}])
-            if not any(p.error_code for p in answer.topics[0].partitions):
-                return
+        is_cluster = len(self.names.brokers) > 1
+        for of_one_leader in [[row] for row in rows] if is_cluster else [rows]:
+            topics = [{"name": name, "partitions": of_one_leader}]
+            for _ in self.attempts(f"{name} has no leader"):
+                answer = self.quiet(ListOffsetsRequest, 1, replica_id=-1, topics=topics)
+                if not any(p.error_code for p in answer.topics[0].partitions):
+                    break
+        if is_cluster:
+            self._wait_for_all_brokers(name)
+
+    def _wait_for_all_brokers(self, name: str) -> None:
+        """Any of them can be the coordinator that must know the topic."""
+        assert self.server is not None
+        request = fit(MetadataRequest, 4, topics=[{"name": name}], allow_auto_topic_creation=False)
+        for node_id in self.server.brokers:
+            with Client(self.server, node_id=node_id) as client:
+                for _ in self.attempts(f"broker {node_id} does not know {name}"):
+                    if not client.ask(request, 4, MetadataResponse).topics[0].error_code:
+                        break
 
     def settle(self) -> None:
         """Wait until the broker has seen every change that the controller has answered."""
@@ -308,7 +372,7 @@ class Run:
 
     def attempts(self, failure: str) -> Iterator[int]:
         """Numbers of attempts, some milliseconds apart; raises when they take too long."""
-        deadline = time.monotonic() + SETTLE_TIMEOUT_S
+        deadline = time.monotonic() + (_AFTER_SKIP_S if self.last_skip else SETTLE_TIMEOUT_S)
         n = 0
         while time.monotonic() < deadline:
             yield n
@@ -340,8 +404,7 @@ class Run:
 
     def raw(self, note: str, data: bytes, *, half_close: bool = False, wait_s: float = 2.0) -> list[bytes]:
         """Send bytes on a connection of their own and record how it went: the frames that came, then the end."""
-        if isinstance(self.target, ExternalTarget) and self.target.access != OPEN:
-            raise NotServed("bytes that are no request cannot go through TLS or SASL")
+        self.bypass_guard("malformed requests")
         host, _, port = self.target.bootstrap.rpartition(":")
         frames: list[bytes] = []
         with socket.create_connection((host.strip("[]"), int(port)), timeout=wait_s) as connection:
@@ -359,6 +422,14 @@ class Run:
                 end = CLOSED
         self.record("frame", 0, note, {"frames": [frame.hex() for frame in frames], "then": end})
         return frames
+
+
+def _texts(value: Any) -> Iterator[str]:
+    if isinstance(value, str):
+        yield value
+    elif isinstance(value, dict | list | tuple):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from _texts(item)
 
 
 def _frame(connection: socket.socket) -> bytes | None:

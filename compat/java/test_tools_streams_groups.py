@@ -44,7 +44,7 @@ class Application:
 
 @pytest.fixture
 def application(target: Target) -> Iterator[Application]:
-    run = Run(ExternalTarget(target.bootstrap), free_name("app"))
+    run = Run(ExternalTarget(target.bootstrap, is_disposable=True), free_name("app"))
     yield Application(run)
     run.close()
 

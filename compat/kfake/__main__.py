@@ -17,13 +17,13 @@ def main() -> int:
     server = Kfake()
     try:
         with server:
-            arguments = ["compat", "run", "--bootstrap", server.bootstrap, "--against", "kafka", "--no-suites"]
+            arguments = ["compat", "run", "--bootstrap", server.bootstrap, "--disposable", "--no-suites"]
             status = klamm_main([*arguments, "--json", str(card)])
             address = server.bootstrap
     finally:
         server.remove()
     # The port and the token of the run are others each time.
-    report = json.loads(re.sub("kit-[0-9a-f]{6}-", "", card.read_text()).replace(address, "kfake"))
+    report = json.loads(re.sub("kit-[0-9a-f]{12}-[0-9]+-", "", card.read_text()).replace(address, "kfake"))
     for row in report["by_case"]:
         row.pop("differences", None)  # their kinds are under `differing`, which is enough of ten thousand
     card.write_text(json.dumps(report, indent=1) + "\n")

@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import json
 import math
+import os
 import signal
 import ssl
 import sys
@@ -24,7 +25,7 @@ from compat.differential.card import Card
 from compat.differential.cases import SPECIAL, CaseFunction, all_cases
 from compat.differential.drawing import NAMES
 from compat.differential.known import KNOWN
-from compat.external import ExternalTarget
+from compat.external import DISPOSABLE_HELP, ExternalTarget, interrupt_on_signals
 from compat.kafka_jars import MissingTool
 from compat.kit import html, pairs, suite_runs, text
 from compat.kit.coverage import Errors, coverage
@@ -50,7 +51,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--against", default="kafka", metavar="NAME", help="what it is held to (default: kafka, the newest release)"
     )
-    parser.add_argument("--bootstrap", metavar="HOST:PORT", help="try the server that runs there, in place of --target")
+    parser.add_argument(
+        "--bootstrap",
+        metavar="HOST:PORT",
+        help="test a running server; the run changes only what has its prefix",
+    )
+    parser.add_argument("--disposable", action="store_true", help=DISPOSABLE_HELP)
     parser.add_argument("--provider", choices=providers.PROVIDERS, default="auto", help="where Kafka comes from")
     parser.add_argument("--short", action="store_true", help="lowest and highest versions only; ends within a minute")
     parser.add_argument("--only", action="append", metavar="PATTERN", help="only these cases and suites ('fetch.*')")
@@ -89,12 +95,21 @@ def run(options: argparse.Namespace) -> int:
     if not cases and not suites and not options.random:
         sys.stderr.write("klamm compat: no case and no suite is called so; --list names them\n")
         return 2
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # the brokers end with us
+    for path in filter(None, (options.json, options.html)):
+        if path.is_dir() or not os.access(path.parent, os.W_OK):
+            sys.stderr.write(f"klamm compat: cannot write {path}\n")
+            return 2
+    interrupt_on_signals()
     try:
         report = _report(options, _wanted(options), cases, suites)
     except (MissingTool, ValueError, RuntimeError, OSError) as error:
+        if isinstance(error.__context__, RuntimeError) and error.__cause__ is None:  # the cleanup has failed too
+            sys.stderr.write(f"klamm compat: {error.__context__}\n")
         sys.stderr.write(f"klamm compat: {error}\n")
         return 2
+    except KeyboardInterrupt as interrupt:
+        sys.stderr.write("klamm compat: interrupted\n")
+        return 128 + int(interrupt.args[0] if interrupt.args else signal.SIGINT)
     _save(options, report)
     if options.html:
         options.html.write_text(html.page(report))
@@ -129,13 +144,19 @@ def _wanted(options: argparse.Namespace) -> pairs.Wanted:
             tls.load_cert_chain(options.tls_cert)
     password = decode_text(options.password_file.read_bytes()).strip() if options.password_file else ""
     access = Access(tls, options.sasl or "", options.user, password)
-    return pairs.Wanted(options.bootstrap or options.target, options.against, options.provider, access)
+    if options.bootstrap and ":" not in options.bootstrap:
+        raise ValueError(f"--bootstrap {options.bootstrap} must have the form HOST:PORT")
+    left = options.bootstrap or options.target
+    wanted = pairs.Wanted(left, options.against, options.provider, access, options.disposable)
+    if options.disposable and not wanted.has_address:
+        raise ValueError("--disposable requires --bootstrap")
+    return wanted
 
 
 def _save(options: argparse.Namespace, report: Mapping[str, Any]) -> None:
     if options.json:
         text_of = json.dumps(report, indent=1) + "\n"
-        beside = options.json.with_name(f".{options.json.name}.new")
+        beside = options.json.with_name(f".{options.json.name}.{os.getpid()}.new")
         beside.write_text(text_of)
         beside.replace(options.json)
 
@@ -189,13 +210,16 @@ def _cases_report(
     if usual or options.random:
         with pairs.running(wanted, ends=broken) as pair:
             report |= {"target_name": pair.left.name, "against_name": pair.right.name}
+            if prefix := pair.plan().prefix:
+                report["prefix"] = prefix
+                _note(f"this run changes only what begins with {prefix}, and removes it at the end\n")
             _run_cases(pair, usual, card, errors, broken, options.short, deadline)
             if options.random:
                 report["random"] = search(pair, card, options.random, options.seed, _note, _random_apis(options))
             report |= coverage(pair, card)
     for kind, settings in pairs.KINDS.items():
         special = {name: case for name, case in cases.items() if SPECIAL.get(name) == kind}
-        if special and options.bootstrap:
+        if special and wanted.has_address:
             for name in special:
                 card.add(name, [], [], "it takes a broker with settings of its own")
         elif special:
@@ -225,7 +249,7 @@ def _run_cases(
             break
         _note(f"{number}/{len(cases)} {name}")
         ran = run_case(pair, name, case, plan)
-        card.add(name, ran.left, ran.differences, ran.cut)
+        card.add(name, ran.left, ran.differences, ran.cut, ran.skipped)
         errors.add(ran.right)
         if ran.broken:
             broken[name] = ran.broken

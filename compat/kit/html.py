@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from html import escape
 from typing import Any
 
-from compat.kit.text import by_api, not_passed, share, verdict
+from compat.kit.text import by_api, not_passed, share, skips, verdict
 
 _STYLE = """
 body { font: 15px/1.5 system-ui, sans-serif; margin: 2em auto; max-width: 72em; padding: 0 1em; color: #222; }
@@ -31,7 +31,7 @@ def page(report: Mapping[str, Any]) -> str:
             f'<p><span class="big">{share(report)}</span> of {report["answers"]} responses are equal, in '
             f"{report['cases']} cases; {report['explained']} differ for a known reason, "
             f"{report['unexplained']} for an unknown one.</p>\n",
-            *_apis(report), *_suites(report), *_cases(report), "</body></html>\n",
+            *_apis(report), *_suites(report), *_skips(report), *_cases(report), "</body></html>\n",
         ]
     )  # fmt: skip
 
@@ -76,6 +76,14 @@ def _suites(report: Mapping[str, Any]) -> Iterator[str]:
             yield f'<td colspan="7">did not run: {escape(row.get("not_run", ""))}</td>'
         yield "</tr>\n"
     yield "</table>\n"
+
+
+def _skips(report: Mapping[str, Any]) -> Iterator[str]:
+    if by_reason := skips(report):
+        yield "<h2>Skipped, and not counted</h2>\n<table><tr><th>reason</th><th>cases (number of requests)</th></tr>\n"
+        for reason, parts in by_reason.items():
+            yield f"<tr><td>{escape(reason)}</td><td>{escape(', '.join(parts))}</td></tr>\n"
+        yield "</table>\n"
 
 
 def _cases(report: Mapping[str, Any]) -> Iterator[str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import secrets
+import itertools
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -12,6 +12,7 @@ from compat import providers
 from compat.access import OPEN, Access, connect
 from compat.differential.run import ON_CONTROLLER, Plan
 from compat.external import ExternalTarget
+from compat.guard.rules import Guard, new_prefix
 from compat.kit import users
 from compat.providers import OwnedTarget
 from compat.targets import ProcessTarget
@@ -56,9 +57,17 @@ class Pair(NamedTuple):
 
     def plan(self, *, is_short: bool = False) -> Plan:
         """Ask for what both serve. Names get a token of the run where a broker has a past."""
-        has_past = isinstance(self.left, ExternalTarget) or isinstance(self.right, ExternalTarget)
-        token = f"kit-{secrets.token_hex(3)}-" if has_past else ""
-        return Plan(_common(*self.served[""]), _common(*self.served[ON_CONTROLLER]), is_short, token)
+        external = _external(self.left, self.right)
+        prefix = next((target.server.guard.prefix for target in external if target.server.guard), "")
+        token = f"{prefix or new_prefix()}{next(_plans)}-" if external else ""
+        return Plan(_common(*self.served[""]), _common(*self.served[ON_CONTROLLER]), is_short, token, prefix)
+
+
+_plans = itertools.count()
+
+
+def _external(*targets: OwnedTarget) -> list[ExternalTarget]:
+    return [target for target in targets if isinstance(target, ExternalTarget)]
 
 
 def _common(left: Served, right: Served) -> Served:
@@ -76,6 +85,19 @@ class Wanted(NamedTuple):
     right: str
     provider: str = "auto"
     access: Access = OPEN
+    is_disposable: bool = False
+
+    def make(self, name: str, settings: Mapping[str, str]) -> OwnedTarget:
+        """One of the two, not started yet."""
+        target = providers.make(name, settings, self.provider, self.access, is_disposable=self.is_disposable)
+        if settings is KINDS["guarded"] and isinstance(target, ProcessTarget):
+            users.open_listener(target)
+        return target
+
+    @property
+    def has_address(self) -> bool:
+        """Whether one of them runs already."""
+        return ":" in self.left + self.right
 
 
 def serves(target: OwnedTarget, listener: str = "") -> Served:
@@ -90,7 +112,12 @@ def serves(target: OwnedTarget, listener: str = "") -> Served:
 
 
 def pair_of(left: OwnedTarget, right: OwnedTarget) -> Pair:
-    """Two brokers that run, with what they serve."""
+    """Two brokers that run, with what they serve. Raises RuntimeError if one creates no topics."""
+    guarded = [target.server for target in _external(left, right) if target.server.guard]
+    if len(guarded) == 2 and guarded[0].guard:
+        guarded[1].guard = Guard(guarded[0].guard.prefix)  # both get the same names
+    for target in _external(left, right):
+        target.find_placement()
     served = {listener: (serves(left, listener), serves(right, listener)) for listener in ("", ON_CONTROLLER)}
     return Pair(left, right, served)
 
@@ -100,11 +127,7 @@ def running(
     wanted: Wanted, settings: Mapping[str, str] = SETTINGS, ends: dict[str, str] | None = None
 ) -> Iterator[Pair]:
     """Both brokers, from their start to their end. `ends` takes up who did not end well, in place of an exception."""
-    left = providers.make(wanted.left, settings, wanted.provider, wanted.access)
-    right = providers.make(wanted.right, settings, wanted.provider, wanted.access)
-    for target in (left, right):
-        if settings is KINDS["guarded"] and isinstance(target, ProcessTarget):
-            users.open_listener(target)
+    left, right = wanted.make(wanted.left, settings), wanted.make(wanted.right, settings)
     with started(left, right, ends) as pair:
         yield pair
 
@@ -124,5 +147,7 @@ def started(left: OwnedTarget, right: OwnedTarget, ends: dict[str, str] | None =
                     raise
                 ends[f"the end of {target.name}"] = str(error)
     finally:
-        left.remove()
-        right.remove()
+        try:
+            left.remove()
+        finally:
+            right.remove()

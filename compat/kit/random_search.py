@@ -12,8 +12,11 @@ from compat.differential.cases.groups import create_internal_topics
 from compat.differential.comparing import Difference, compare, describe, place
 from compat.differential.drawing import NAMES, Draws, Pools, is_ambiguous, lowest, smaller
 from compat.differential.known import explanation
-from compat.differential.run import Plan, Run, Step, fit
+from compat.differential.run import NotServed, Plan, Run, Skipped, Step, fit
+from compat.guard.client import Unsuitable
+from compat.guard.rules import Refused
 from compat.kit.pairs import Pair
+from compat.kit.running import without_skipped
 from compat.providers import OwnedTarget
 from klamm.kproto.catalog import message_class
 from klamm.kproto.schema import Message
@@ -53,7 +56,10 @@ class _Search:
 
     def _ask_one(self, version: int, run: Run, values: dict[str, Any]) -> Step:
         note = normal_form(fit(self._request, version, **values), version, run.names)
-        run.ask(self._request, version, str(note), **values)
+        try:
+            run.ask(self._request, version, str(note), **values)
+        except Unsuitable as error:
+            run.record(self._api, version, str(note), Skipped(str(error)))
         return run.steps[-1]
 
     def differences(self, version: int, draws: Draws) -> list[Difference]:
@@ -91,12 +97,15 @@ def _size(draws: Sequence[int]) -> tuple[int, int]:
 
 def _side(target: OwnedTarget, case: str, api: str, plan: Plan) -> _Side:
     run = Run(target, case, plan)
+    run.names.requested = set()
     create_internal_topics(run)
     return _Side(run, Pools(run, api))
 
 
 def unexplained(case: str, left: Step, right: Step) -> list[Difference]:
     """Where two answers differ for no known reason."""
+    if isinstance(left.outcome, Skipped) or isinstance(right.outcome, Skipped):
+        return []
     return [found for found in compare(case, [left], [right]) if explanation(found) is None]
 
 
@@ -112,7 +121,11 @@ def search(
             if not plan.versions(message_class(f"{api}Request")):
                 continue
             note(f"random requests: {api}")
-            one = _Search(pair, api, plan, pool)
+            try:
+                one = _Search(pair, api, plan, pool)
+            except (NotServed, Refused, Unsuitable) as error:
+                card.add(f"random_requests.{api} (seed {seed})", [], [], str(error))
+                continue
             shrunk = 0
             lefts: list[Step] = []
             rights: list[Step] = []
@@ -133,5 +146,6 @@ def search(
                             {"api": api, "version": version, "request": best[0].note, "differences": describe(best)}
                         )
             one.close()
-            card.add(f"{one.case} (seed {seed})", lefts, compare(one.case, lefts, rights))
+            lefts, rights, skipped = without_skipped(lefts, rights)
+            card.add(f"{one.case} (seed {seed})", lefts, compare(one.case, lefts, rights), skipped=skipped)
     return {"seed": seed, "requests": asked, "smallest": smallest}

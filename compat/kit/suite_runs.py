@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
-from compat import providers
-from compat.access import OPEN
-from compat.external import ExternalTarget
+from compat.guard.gate import NOT_CONFINED, gated
 from compat.kit.pairs import Wanted
 from compat.providers import OwnedTarget
 from compat.suites import Result, Suite, judge
+from compat.targets import Target
 
 _SETTINGS: dict[str, str] = {}
 BADLY = "the suite itself"
@@ -37,15 +37,16 @@ def run(
     """
     before = {(row["suite"], row["version"]): row for row in known}
     rows = [before.get((suite.name, suite.version), _empty(suite)) for suite in suites]
+    is_guarded = wanted.has_address and not wanted.is_disposable
     for side, name in (("against", wanted.right), ("target", wanted.left)):
         open_rows = [(suite, row) for suite, row in zip(suites, rows, strict=True) if _is_open(row, side)]
         if not open_rows:
             continue
-        with providers.make(name, _SETTINGS, wanted.provider, wanted.access) as broker:
+        with wanted.make(name, _SETTINGS) as broker:
             for suite, row in open_rows:
                 note(f"suite {suite.name} on {broker.name}")
                 began = time.monotonic()
-                _run_one(suite, broker, row, side)
+                _run_one(suite, broker, row, side, is_guarded)
                 note(f"suite {suite.name} on {broker.name}: {_told(row, side)}, {time.monotonic() - began:.0f} s\n")
                 save(rows)
     return rows
@@ -59,21 +60,34 @@ def _is_open(row: Mapping[str, Any], side: str) -> bool:
     return side not in row or BADLY in row[side]["failed"]
 
 
-def _run_one(suite: Suite, broker: OwnedTarget, row: Row, side: str) -> None:
-    if why := _hindrance(suite, broker):
+def _run_one(suite: Suite, broker: OwnedTarget, row: Row, side: str, is_guarded: bool) -> None:
+    if why := _hindrance(suite, is_guarded):
         row["not_run"] = why
         return
-    result = _result(suite, broker)
-    if result.failed:
-        result = either(result, _result(suite, broker))
+    if is_guarded and suite.run_confined:
+        suite = replace(suite, run=suite.run_confined)
+    with gated(broker) as (target, refusals):
+        result = _result(suite, target)
+        if result.failed:
+            result = either(result, _result(suite, target))
+    if refusals and result.failed:
+        why = f"the guard refused a request of the suite: {refusals[0]}"
+        result = Result(result.passed, {}, {**result.skipped, **dict.fromkeys(result.failed, why)})
+        row["left_out"] = why
     row[side] = {"passed": len(result.passed), "failed": dict(result.failed), "skipped": dict(result.skipped)}
     if side == "target":
         row["lost"], row["gained"] = judge(suite, result)
+        if is_guarded:
+            ran = {*result.passed, *result.failed, *result.skipped}
+            if BADLY not in ran:
+                if row["lost"].keys() - ran:
+                    row.setdefault("left_out", NOT_CONFINED)
+                row["lost"] = {test: why for test, why in row["lost"].items() if test in result.failed}
 
 
-def _hindrance(suite: Suite, broker: OwnedTarget) -> str:
-    if isinstance(broker, ExternalTarget) and broker.access != OPEN:
-        return "the suites' clients have no credentials"
+def _hindrance(suite: Suite, is_guarded: bool) -> str:
+    if is_guarded and suite.run_confined is None:
+        return NOT_CONFINED
     missing = suite.missing()
     return f"not installed: {', '.join(missing)}" if missing else ""
 
@@ -87,7 +101,7 @@ def either(first: Result, second: Result) -> Result:
     return Result([*first.passed, *sorted(mended)], failed, first.skipped)
 
 
-def _result(suite: Suite, broker: OwnedTarget) -> Result:
+def _result(suite: Suite, broker: Target) -> Result:
     try:
         return suite.run(broker)
     except Exception as error:

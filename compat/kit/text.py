@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from textwrap import wrap
 from typing import Any
 
 WIDTH = 140
@@ -47,6 +48,7 @@ def _lines(report: Mapping[str, Any]) -> Iterator[str]:
         yield f"{'client suite':32}{columns} {'lost':>6}   reference: passed, failed"
         yield from map(_suite_line, report["suites"])
         yield ""
+    yield from _skip_lines(report)
     yield from _difference_lines(report)
     yield from _random_lines(report)
     if report.get("left_out", 0) > 0:
@@ -123,6 +125,28 @@ def not_passed(row: Mapping[str, Any]) -> dict[str, list[str]]:
         if bracket and test not in others:
             by_reason.setdefault(reason, []).append(test)
     return by_reason
+
+
+def skips(report: Mapping[str, Any]) -> dict[str, list[str]]:
+    """Reason -> what did not run for it: steps of a case, the rest of a case, or tests of a suite."""
+    by_reason: dict[str, list[str]] = {}
+    for row in report["by_case"]:
+        for reason, count in row.get("skipped", {}).items():
+            by_reason.setdefault(reason, []).append(f"{row['case']} ({count})")
+        if row.get("cut"):
+            by_reason.setdefault(row["cut"], []).append(f"{row['case']} ({'the rest' if _answers(row) else 'all'})")
+    for row in report["suites"]:
+        if row.get("left_out"):
+            by_reason.setdefault(row["left_out"], []).append(f"suite {row['suite']} (some tests)")
+    return dict(sorted(by_reason.items()))
+
+
+def _skip_lines(report: Mapping[str, Any]) -> Iterator[str]:
+    if by_reason := skips(report):
+        yield "skipped, and not counted (number of requests)"
+        for reason, parts in by_reason.items():
+            yield from wrap(f"{reason}: {', '.join(parts)}", WIDTH, initial_indent="  ", subsequent_indent="    ")
+        yield ""
 
 
 def _difference_lines(report: Mapping[str, Any]) -> Iterator[str]:

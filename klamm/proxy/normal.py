@@ -136,8 +136,13 @@ _PRESENT_IF_POSITIVE = {
 }
 """Numbers that depend on the progress or size of a broker: only the sign matters."""
 
+_OF_BROKERS = ("brokers", "replicaNodes", "isrNodes")
+"""Lists whose length depends on the size of the cluster."""
+_LISTINGS = ("topics", "groups", "configResources")
+_OF_THE_SERVER = re.compile(r"__.*|[0-9]*")
+"""Names of internal topics and of brokers."""
 _NAMED = ("name", "topic", "topicName", "resourceName", "groupId")
-_OF_A_CASE = re.compile(r"(?:kit-[0-9a-f]{6}-)?[a-z_]+\.[A-Za-z_0-9.]+\.[a-z]+[0-9]+")
+_OF_A_CASE = re.compile(r"(?:kit-[0-9a-f-]+-)?[a-z_]+\.[A-Za-z_0-9.]+\.[a-z]+[0-9]+")
 _MEMBER = re.compile(r"(.*)-[A-Za-z0-9]{8}-[A-Za-z0-9]{4}-[A-Za-z0-9]{4}-[A-Za-z0-9]{4}-[A-Za-z0-9]{12}")
 
 
@@ -152,6 +157,10 @@ class Names:
         self.controller_port = -1
         self.node_id = -1
         self.host = ""
+        self.brokers: Mapping[int, tuple[str, int]] = {}
+        """Id -> host and port of the brokers of a running server. Each counts as the one broker of a single node."""
+        self.requested: set[str] | None = None
+        """The texts in the requests so far. If it is set, lists leave out the topics and groups of others."""
         self._case = case
         self._named: dict[tuple[str, object], str] = {}
         self._count: dict[str, int] = {}
@@ -169,12 +178,14 @@ class Names:
         is_now = isinstance(value, int) and any(abs(value - now) < NOW_WINDOW_MS for now in self._now_ms)
         return "<now>" if is_now else value
 
-    def is_foreign(self, item: object) -> bool:
-        """Whether a list item is a topic or group of another case."""
+    def is_foreign(self, field: str, item: object) -> bool:
+        """Whether a list item is a topic or group of another case, or of the server's owner."""
         if not self._case or not isinstance(item, dict):
             return False
         name = next((item[key] for key in _NAMED if isinstance(item.get(key), str)), "")
-        return _OF_A_CASE.fullmatch(name) is not None and not name.startswith(f"{self._case}.")
+        is_unasked = self.requested is not None and field in _LISTINGS and name not in self.requested
+        is_unasked = is_unasked and not _OF_THE_SERVER.fullmatch(name)
+        return (is_unasked or _OF_A_CASE.fullmatch(name) is not None) and not name.startswith(f"{self._case}.")
 
     def call(self, kind: str, value: object, name: str) -> None:
         """Name a value before its first appearance."""
@@ -192,7 +203,9 @@ def _value(api: str, field: str, value: Json, names: Names) -> Json:
     if isinstance(value, dict):
         return _struct(api, value, names)
     if isinstance(value, list):
-        items = [_value(api, field, item, names) for item in value if not names.is_foreign(item)]
+        items = [_value(api, field, item, names) for item in value if not names.is_foreign(field, item)]
+        if field in _OF_BROKERS and len(names.brokers) > 1:
+            items = [item for at, item in enumerate(items) if item not in items[:at]]
         return sorted(items, key=_sort_key) if field in UNORDERED.get(api, ()) else items
     if field in _PRESENT_IF_POSITIVE.get(api, ()):
         return "<positive>" if value > 0 else value
@@ -237,7 +250,19 @@ def _member(value: str | None, names: Names) -> str | None:
 
 
 def _node(value: Json, names: Names) -> Json:
-    return "<node>" if value == names.node_id and value is not True and names.node_id >= 0 else value
+    is_own = (value == names.node_id and names.node_id >= 0) or value in names.brokers
+    return "<node>" if is_own and value is not True else value
+
+
+def _port(value: int, names: Names) -> Json:
+    if value == names.port or any(value == port for _, port in names.brokers.values()):
+        return "<port>"
+    return "<controller port>" if value == names.controller_port and value > 0 else value
+
+
+def _host(value: str | None, names: Names) -> str | None:
+    is_own = value == names.host or any(value == host for host, _ in names.brokers.values())
+    return "<host>" if value and is_own else value
 
 
 def _records(value: str | None, names: Names) -> Json:
@@ -266,16 +291,16 @@ def _records(value: str | None, names: Names) -> Json:
 RULES: dict[str, Callable[[Any, Names], Json]] = {
     "topicId": _topic_id,
     "clusterId": lambda value, names: value and names.name("cluster", value),
-    "port": lambda value, names: {names.port: "<port>", names.controller_port: "<controller port>"}.get(value, value),
+    "port": _port,
     "producerId": lambda value, names: value if value < 0 else names.name("producer", value),
     "brokerEpoch": lambda value, names: value if value < 0 else names.name("epoch of a broker", value),
     "sessionId": lambda value, names: value and names.name("session", value),
     "memberId": _member,
     "leader": lambda value, names: _member(value, names) if isinstance(value, str) else _node(value, names),
-    "host": lambda value, names: "<host>" if value and value == names.host else value,
+    "host": _host,
     **dict.fromkeys(("nodeId", "leaderId", "brokerId", "controllerId", "replicaNodes", "isrNodes"), _node),
     "records": _records,
-    "logDir": lambda value, names: "<data dir>" if value == names.data_dir else value,
+    "logDir": lambda value, names: "<data dir>" if value == names.data_dir or (value and names.brokers) else value,
     "replicaDirectoryId": lambda value, names: value if value == ZERO_ID else names.name("directory", value),
 }
 """Field -> function that replaces its value."""

@@ -121,7 +121,7 @@ def one_member(run: Run) -> None:
 @case
 def wrong_joins(run: Run) -> None:
     for version in run.versions(JoinGroupRequest):
-        coordinator(run, "any")
+        coordinator(run, f"{run.plan.token}any")
 
         def ask(note: str, version: int = version, group: str = "", **more: Any) -> None:
             run.ask(JoinGroupRequest, version, note, **{**join_values(group or run.new_name("group")), **more})
@@ -209,8 +209,8 @@ def static_members(run: Run) -> None:
 
 @case
 def unknown_groups(run: Run) -> None:
-    coordinator(run, "any")
-    for group in ("no.such.group", ""):
+    coordinator(run, f"{run.plan.token}any")
+    for group in (f"{run.plan.token}no.such.group", ""):
         for version in run.versions(HeartbeatRequest):
             run.ask(HeartbeatRequest, version, f"group {group!r}", group_id=group, generation_id=1, member_id="m")
         for version in run.versions(SyncGroupRequest):

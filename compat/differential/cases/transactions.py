@@ -169,7 +169,7 @@ def offsets(run: Run) -> None:
             ("another producer", producer._replace(id=producer.id + 99999)),
             ("a later epoch", producer.at(7)),
         ):
-            run.ask(AddOffsetsToTxnRequest, version, note, group_id="g", **asked.fields)
+            run.ask(AddOffsetsToTxnRequest, version, note, group_id=f"{run.plan.token}g", **asked.fields)
         describe(run, "with offsets", producer.name)
 
 
@@ -238,7 +238,9 @@ def fencing(run: Run) -> None:
         for older in run.versions(EndTxnRequest):
             end(run, "by the old producer", producer, True, older)
         for older in run.versions(AddOffsetsToTxnRequest):
-            run.ask(AddOffsetsToTxnRequest, older, "by the old producer", group_id="g", **producer.fields)
+            run.ask(
+                AddOffsetsToTxnRequest, older, "by the old producer", group_id=f"{run.plan.token}g", **producer.fields
+            )
 
 
 @case

@@ -1,0 +1,306 @@
+"""Which requests may go to a server that the kit did not start. An API without a rule is refused.
+
+`validate_only` and invalid names make no request harmless: the server under test may be one that ignores them.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from klamm.kproto.schema import Message, Struct
+
+TOPIC, GROUP_CONFIG = 2, 32
+"""Types of config resources."""
+_ACL_RESOURCES: Final = (2, 3, 5)  # topic, group, transactional id
+_ANY, _LITERAL, _PREFIXED = 1, 3, 4
+PARTITIONS_MAX: Final = 100
+_NO_ID: Final = bytes(16)
+_PLAIN_NAME: Final = re.compile(r"[A-Za-z0-9._-]*")
+
+READS: Final = frozenset({
+    "ApiVersions", "ConsumerGroupDescribe", "DescribeAcls", "DescribeClientQuotas", "DescribeCluster",
+    "DescribeConfigs", "DescribeGroups", "DescribeLogDirs", "DescribeProducers", "DescribeQuorum",
+    "DescribeShareGroupOffsets", "DescribeTopicPartitions", "DescribeTransactions", "DescribeUserScramCredentials",
+    "FindCoordinator", "GetTelemetrySubscriptions", "ListConfigResources", "ListGroups", "ListOffsets",
+    "ListPartitionReassignments", "ListTransactions", "OffsetFetch", "OffsetForLeaderEpoch",
+    "ReadShareGroupStateSummary", "SaslAuthenticate", "SaslHandshake", "ShareGroupDescribe", "StreamsGroupDescribe",
+})  # fmt: skip
+"""APIs that change nothing, whatever they name."""
+
+
+class Refused(Exception):
+    """A request was not sent. The message has the reason."""
+
+
+def new_prefix() -> str:
+    """A prefix that no other run has. It has no `.` or `_`, which Kafka takes for the same in names of topics."""
+    return f"kit-{secrets.token_hex(6)}-"
+
+
+def api_of(message: Message | type[Message]) -> str:
+    """The name of the API of a request or response."""
+    return message.__schema__.name.removesuffix("Request").removesuffix("Response")
+
+
+def structs(value: Any) -> Iterator[Any]:
+    """A struct and all structs inside it."""
+    yield value
+    for field in value.__schema__.fields:
+        if field.struct is not None and (inner := getattr(value, field.name)) is not None:
+            for item in inner if field.array else [inner]:
+                yield from structs(item)
+
+
+def topic_of(row: Struct) -> str | bytes:
+    """The id or the name of the topic in a row of a request."""
+    topic_id: bytes = getattr(row, "topic_id", _NO_ID)
+    name = next((getattr(row, key) for key in ("name", "topic", "topic_name") if hasattr(row, key)), None)
+    return topic_id if topic_id != _NO_ID or name is None else name
+
+
+def as_list(value: Any) -> Sequence[Any]:
+    """The items of a field that is an array, or its one value."""
+    return value if isinstance(value, list | tuple) else [value]
+
+
+class Guard:
+    """The rules for one run on one server, and the ids that the server has given to that run."""
+
+    def __init__(self, prefix: str) -> None:
+        self.prefix = prefix
+        self.is_closed = False
+        """The run is ending: all requests are refused, so that none creates something during the cleanup."""
+        self.has_written = False
+        self.group_configs: set[tuple[str, str]] = set()
+        """(group, key). Not every server can list the groups that have settings."""
+        self.share_states: set[tuple[str, bytes, int]] = set()
+        """(group, topic id, partition) of the state that requests have written past the group coordinator."""
+        self.transactional_ids: set[str] = set()
+        self._topic_ids: set[bytes] = set()
+        self._fetch_sessions = {0}
+        self._added_groups: set[tuple[str, int, int, str]] = set()
+
+    def owns(self, name: str | None) -> bool:
+        """Whether a name belongs to the run."""
+        return name is not None and name.startswith(self.prefix) and _PLAIN_NAME.fullmatch(name) is not None
+
+    def check(self, request: Message, version: int) -> None:
+        """Raises Refused if the request could change something that does not belong to the run."""
+        api = api_of(request)
+        if self.is_closed:
+            raise Refused("the run is ending")
+        if api in READS:
+            return
+        if api not in _RULES:
+            raise Refused(f"{api} affects the whole cluster")
+        try:
+            _RULES[api](self, request, version)
+        except Refused as error:
+            raise Refused(f"{api} {error}") from None
+        self.has_written = True
+
+    def learn(self, request: Any, response: Any) -> None:
+        """Take note of the ids in a response."""
+        api = api_of(request)
+        if api in ("CreateTopics", "Metadata", "DescribeTopicPartitions"):
+            self._topic_ids |= {row.topic_id for row in response.topics if self.owns(row.name)} - {_NO_ID}
+        elif api == "Fetch":
+            self._fetch_sessions.add(response.session_id)
+        elif api == "AddOffsetsToTxn" and not response.error_code:
+            self._added_groups.add(_added_group(request))
+
+    def _name(self, kind: str, *names: str | None) -> None:
+        if not all(map(self.owns, names)):
+            raise Refused(f"names {kind} without the prefix of the run")
+
+    def _topics(self, rows: Iterable[Any]) -> None:
+        for row in rows:
+            topic = topic_of(row)
+            if isinstance(topic, bytes) and topic not in self._topic_ids:
+                raise Refused("names a topic id that the run has not created")
+            if isinstance(topic, str) or getattr(row, "name", None):
+                self._name("a topic", topic if isinstance(topic, str) else row.name)
+
+    def _pattern(self, *patterns: str | None) -> None:
+        """A regular expression must begin with the prefix, and must not make it optional."""
+        for pattern in filter(None, patterns):
+            if not pattern.startswith(self.prefix) or "|" in pattern or pattern[len(self.prefix) :][:1] in set("*?{"):
+                raise Refused("has a pattern that can match topics of others")
+
+    def _settings(self, rows: Iterable[Any]) -> None:
+        """Some settings name a topic that the server writes to, such as that of dead letters."""
+        for row in rows:
+            if row.name.endswith(("topic", "topic.name")) and row.value:
+                self._name("a topic", row.value)
+
+    def _partitions(self, *counts: int) -> None:
+        if any(count > PARTITIONS_MAX for count in counts):
+            raise Refused(f"asks for more than {PARTITIONS_MAX} partitions")
+
+    def _metadata(self, request: Any, version: int) -> None:
+        if version < 4 or request.allow_auto_topic_creation:
+            self._name("a topic", *(row.name for row in request.topics or () if row.name is not None))
+
+    def _fetch(self, request: Any, version: int) -> None:
+        if request.session_id not in self._fetch_sessions:
+            raise Refused("names a fetch session that the run has not opened")
+        if request.replica_id != -1 or request.replica_state.replica_id != -1:  # a follower's fetch changes the ISR
+            self._topics(request.topics)
+
+    def _produce(self, request: Any, version: int) -> None:
+        self._topics(request.topic_data)
+        if request.transactional_id is not None:
+            self._name("a transactional id", request.transactional_id)
+
+    def _create_topics(self, request: Any, version: int) -> None:
+        self._topics(request.topics)
+        for topic in request.topics:
+            self._partitions(topic.num_partitions, len(topic.assignments))
+            self._settings(topic.configs)
+
+    def _create_partitions(self, request: Any, version: int) -> None:
+        self._topics(request.topics)
+        self._partitions(*(topic.count for topic in request.topics))
+
+    def _delete_topics(self, request: Any, version: int) -> None:
+        self._topics(request.topics)
+        self._name("a topic", *request.topic_names)
+
+    def _of_topics(self, request: Any, version: int) -> None:
+        self._topics(request.topics)
+
+    def _elect_leaders(self, request: Any, version: int) -> None:
+        if not request.topic_partitions:
+            raise Refused("is for all partitions")
+        self._topics(request.topic_partitions)
+
+    def _log_dirs(self, request: Any, version: int) -> None:
+        self._topics(topic for directory in request.dirs for topic in directory.topics)
+
+    def _markers(self, request: Any, version: int) -> None:
+        self._topics(topic for marker in request.markers for topic in marker.topics)
+
+    def _alter_configs(self, request: Any, version: int) -> None:
+        for resource in request.resources:
+            if resource.resource_type not in (TOPIC, GROUP_CONFIG):
+                raise Refused("changes settings of brokers, loggers or client metrics")
+            self._name("a topic" if resource.resource_type == TOPIC else "a group", resource.resource_name)
+            self._settings(resource.configs)
+        groups = [row for row in request.resources if row.resource_type == GROUP_CONFIG]
+        self.group_configs |= {(row.resource_name, config.name) for row in groups for config in row.configs}
+
+    def _of_group(self, request: Any, version: int) -> None:
+        """The offsets and the members of a group are its own state, whichever topics they name."""
+        self._name("a group", request.group_id)
+
+    def _delete_groups(self, request: Any, version: int) -> None:
+        self._name("a group", *request.groups_names)
+
+    def _consumer_heartbeat(self, request: Any, version: int) -> None:
+        self._of_group(request, version)
+        self._pattern(request.subscribed_topic_regex)
+
+    def _share_heartbeat(self, request: Any, version: int) -> None:
+        self._of_group(request, version)
+        self._name("a topic", *request.subscribed_topic_names or ())
+
+    def _of_group_and_topics(self, request: Any, version: int) -> None:
+        self._of_group(request, version)
+        self._topics(request.topics)
+
+    def _write_share_state(self, request: Any, version: int) -> None:
+        self._of_group_and_topics(request, version)
+        self.share_states |= {(request.group_id, t.topic_id, p.partition) for t in request.topics for p in t.partitions}
+
+    def _streams_heartbeat(self, request: Any, version: int) -> None:
+        """The server creates the internal topics of a topology, with as many partitions as its sources have."""
+        self._of_group(request, version)
+        for part in request.topology.subtopologies if request.topology else ():
+            internal = [*part.state_changelog_topics, *part.repartition_source_topics]
+            self._topics(internal)
+            self._partitions(*(topic.partitions for topic in internal))
+            self._name("a topic", *part.source_topics, *part.repartition_sink_topics)
+            self._pattern(*part.source_topic_regex)
+
+    def _init_producer(self, request: Any, version: int) -> None:
+        if request.transactional_id is not None:
+            self._end_transaction(request, version)
+            self.transactional_ids.add(request.transactional_id)
+
+    def _end_transaction(self, request: Any, version: int) -> None:
+        self._name("a transactional id", request.transactional_id)
+        self._added_groups -= {added for added in list(self._added_groups) if added[0] == request.transactional_id}
+
+    def _add_partitions(self, request: Any, version: int) -> None:
+        if version <= 3:
+            self._name("a transactional id", request.v3_and_below_transactional_id)
+        self._name("a transactional id", *(row.transactional_id for row in request.transactions))
+        self._topics([*request.v3_and_below_topics, *(topic for row in request.transactions for topic in row.topics)])
+
+    def _add_offsets(self, request: Any, version: int) -> None:
+        self._name("a transactional id", request.transactional_id)
+        self._of_group(request, version)
+
+    def _commit_in_transaction(self, request: Any, version: int) -> None:
+        """Since version 5 the server adds the group to the transaction. Before, it may write the offsets unchecked."""
+        self._add_offsets(request, version)
+        if version < 5 and _added_group(request) not in self._added_groups:
+            raise Refused("without AddOffsetsToTxn can leave a transaction open in the offsets of all groups")
+
+    def _create_acls(self, request: Any, version: int) -> None:
+        for acl in request.creations:
+            if acl.resource_type not in _ACL_RESOURCES or acl.resource_pattern_type not in (_LITERAL, _PREFIXED):
+                raise Refused("is not for a topic, group or transactional id")
+            self._name("a resource", acl.resource_name)
+
+    def _delete_acls(self, request: Any, version: int) -> None:
+        for row in request.filters:
+            # MATCH also selects the ACLs with a wildcard or a shorter prefix.
+            if row.pattern_type_filter not in (_ANY, _LITERAL, _PREFIXED) or not self.owns(row.resource_name_filter):
+                raise Refused("has a filter that can match ACLs of others")
+
+    def _alter_quotas(self, request: Any, version: int) -> None:
+        for entry in request.entries:
+            self._name("a user or client", *[part.entity_name for part in entry.entity] or [None])
+
+
+def _added_group(request: Any) -> tuple[str, int, int, str]:
+    return request.transactional_id, request.producer_id, request.producer_epoch, request.group_id
+
+
+_RULES: Final[Mapping[str, Callable[[Guard, Any, int], None]]] = {
+    "Metadata": Guard._metadata,
+    "Fetch": Guard._fetch,
+    "Produce": Guard._produce,
+    "CreateTopics": Guard._create_topics,
+    "CreatePartitions": Guard._create_partitions,
+    "DeleteTopics": Guard._delete_topics,
+    **dict.fromkeys(("DeleteRecords", "AlterPartitionReassignments"), Guard._of_topics),
+    "ElectLeaders": Guard._elect_leaders,
+    "AlterReplicaLogDirs": Guard._log_dirs,
+    "WriteTxnMarkers": Guard._markers,
+    **dict.fromkeys(("AlterConfigs", "IncrementalAlterConfigs"), Guard._alter_configs),
+    **dict.fromkeys(("JoinGroup", "SyncGroup", "Heartbeat", "LeaveGroup"), Guard._of_group),
+    **dict.fromkeys(("OffsetCommit", "OffsetDelete", "StreamsGroupTopologyDescriptionUpdate"), Guard._of_group),
+    "DeleteGroups": Guard._delete_groups,
+    "ConsumerGroupHeartbeat": Guard._consumer_heartbeat,
+    "ShareGroupHeartbeat": Guard._share_heartbeat,
+    **dict.fromkeys(("ShareFetch", "ShareAcknowledge"), Guard._of_group_and_topics),
+    **dict.fromkeys(("AlterShareGroupOffsets", "DeleteShareGroupOffsets"), Guard._of_group_and_topics),
+    **dict.fromkeys(("ReadShareGroupState", "DeleteShareGroupState"), Guard._of_group_and_topics),
+    **dict.fromkeys(("InitializeShareGroupState", "WriteShareGroupState"), Guard._write_share_state),
+    "StreamsGroupHeartbeat": Guard._streams_heartbeat,
+    "InitProducerId": Guard._init_producer,
+    "EndTxn": Guard._end_transaction,
+    "AddPartitionsToTxn": Guard._add_partitions,
+    "AddOffsetsToTxn": Guard._add_offsets,
+    "TxnOffsetCommit": Guard._commit_in_transaction,
+    "CreateAcls": Guard._create_acls,
+    "DeleteAcls": Guard._delete_acls,
+    "AlterClientQuotas": Guard._alter_quotas,
+    "PushTelemetry": lambda guard, request, version: None,  # a client's own metrics, which the server has asked for
+}
+"""API -> the check of a request. Users, tokens, feature levels, brokers, controllers and Envelope have none."""
