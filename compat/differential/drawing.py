@@ -123,7 +123,7 @@ class Pools:
         run.produce(topics[0], batch(b"a", b"b", key=b"k"), batch(b"c", key=b"k"))
         group = coordinator(run, run.new_name("group"))
         run.producer_id()
-        names = (topics[0].name, topics[0].name, topics[1].name, "no.such.topic", "", "a/b")
+        names = (topics[0].name, topics[0].name, topics[1].name, f"{run.plan.token}no.such.topic", "", "a/b")
         ids = (topics[0].topic_id, topics[0].topic_id, topics[1].topic_id, b"\x11" * 16, bytes(16))
         for unknown in ids[3:]:
             run.names.call("id of", uuid_text(unknown), unknown[:1].hex())
@@ -179,7 +179,17 @@ class Pools:
 
 
 def is_ambiguous(name: str, values: dict[str, Any]) -> bool:
-    """Whether something is named twice that Kafka then mixes up (Produce) or never answers (AlterConfigs)."""
+    """Whether Kafka mixes the request up, never answers it, or fails as a whole, so that nothing can be compared.
+
+    Each of these has a case of its own, whose values known.py states.
+    """
+    topics = values.get("topics") or ()
+    if name == "Metadata":
+        return any(topic["name"] is None and not any(topic.get("topic_id", b"")) for topic in topics)
+    if name == "DescribeTopicPartitions":
+        return any(not topic["name"] for topic in topics)
+    if "ShareGroupState" in name and not name.startswith("Initialize"):
+        return len({bool(topic["partitions"]) for topic in topics}) == 2
     places: list[tuple[Any, ...]]
     if name == "Produce":
         places = [

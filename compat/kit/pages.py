@@ -13,7 +13,7 @@ from pathlib import Path
 from textwrap import fill, wrap
 from typing import Any, Final
 
-from compat.differential.known import KNOWN, Known
+from compat.differential.known import KNOWN, Known, Patterns, Rule, alternatives
 from compat.kit import another, html
 from compat.kit.text import SCENARIOS, WIDTH, by_api, not_passed, share, verdict
 from klamm.kproto.release import KAFKA_VERSION
@@ -168,20 +168,39 @@ def differences(report: Report) -> str:
     )
     method = (
         "Both servers get the same requests, and the responses are compared field by field. All other fields are equal "
-        "in every version of every API that klamm advertises: see [compatibility.md](compatibility.md)."
+        "in every version of every API that klamm advertises: see [compatibility.md](compatibility.md). A difference "
+        "counts as known only if both values are as in its table. `*` and `...` stand for names and other fields, `[]` "
+        "for any index, and `<text>` for any message."
     )
     parts = [f"# Known differences between klamm and Apache Kafka {KAFKA_VERSION}\n"]
     parts += [f"\n{fill(text, WIDTH)}\n" for text in (source, method)]
     for entry in KNOWN:
         reason = fill(entry.reason, WIDTH)
         source = f"Test: [{entry.test}](../{entry.test})" if entry.test else f"Cases: {_cases(entry, report)}"
-        parts.append(f"\n## {entry.number}. {entry.title}\n\n{reason}\n\n{source}\n")
+        parts.append(f"\n## {entry.number}. {entry.title}\n\n{reason}\n\n{_values(entry)}{source}\n")
     return "".join(parts)
+
+
+def _values(entry: Known) -> str:
+    """A table of the fields that differ, with both values."""
+    rows = [
+        " | ".join(map(_cell, (one.note, one.path or "the response", one.klamm, one.kafka))) for one in entry.places
+    ]
+    lines = ["step | field | klamm | Kafka", "--- | --- | --- | ---", *dict.fromkeys(rows)]
+    return "".join(f"| {line} |\n" for line in lines) + "\n" if rows else ""
+
+
+def _cell(value: Patterns | Rule) -> str:
+    if isinstance(value, Rule):
+        return value.text
+    return " or ".join(f"`{one}`" if one else "empty" for one in alternatives(value))
 
 
 def _cases(entry: Known, report: Report) -> str:
     met = [row["case"] for row in report["by_case"] if entry.number in row["known"]]
-    return ", ".join(map(_link, dict.fromkeys(met or [place.case for place in entry.places])))
+    return ", ".join(
+        map(_link, dict.fromkeys(met or [case for one in entry.places for case in alternatives(one.case)]))
+    )
 
 
 def _link(case: str) -> str:

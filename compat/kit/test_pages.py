@@ -54,6 +54,6 @@ def test_known_differences_are_numbered_and_met() -> None:
     assert numbers == sorted(set(numbers))
     met = {number for row in REPORT["by_case"] for number in row["known"]}
     # The response to a random request can depend on the order of threads before it.
-    certain = {e.number for e in KNOWN if not all(place.case.startswith("random_requests.") for place in e.places)}
+    certain = {e.number for e in KNOWN if not all(str(place.case).startswith("random_requests.") for place in e.places)}
     assert certain <= met
     assert all(entry.places or (pages.DOCS.parent / entry.test).is_file() for entry in KNOWN)

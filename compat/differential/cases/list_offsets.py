@@ -10,6 +10,9 @@ from klamm.kproto.messages.delete_records import DeleteRecordsRequest
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 from klamm.kproto.messages.offset_for_leader_epoch import OffsetForLeaderEpochRequest
 
+AGES = (0, 1000, 1, 5, 2000, 3, 7, 8, 1500, 2000, 12, 2500, 14)
+"""Of the batches of `over_segments`, in ms after TIMESTAMP. Each has two records."""
+
 
 def _ask(run: Run, version: int, note: str, *topics: tuple[str, list[dict[str, Any]]], isolation: int = 0) -> None:
     rows = [{"name": name, "partitions": partitions} for name, partitions in topics]
@@ -99,14 +102,13 @@ def over_segments(run: Run) -> None:
     """By time and by the highest timestamp, over segments whose timestamps do not rise, some of them hidden."""
     one = batch(b"a" * 50, b"b" * 50)
     topic = run.topic(internal_segment_bytes=str(3 * len(one)), index_interval_bytes="0")
-    ages = (0, 1000, 1, 5, 2000, 3, 7, 8, 1500, 2000, 12, 2500, 14)
-    for at in ages:
+    for at in AGES:
         run.produce(topic, batch(b"a" * 50, b"b" * 50, timestamp=TIMESTAMP + at))
     for start in (0, 4, 5, 8, 11, 19):
         if start:
             rows = [{"name": topic.name, "partitions": [{"partition_index": 0, "offset": start}]}]
             run.ask(DeleteRecordsRequest, 2, f"below {start}", topics=rows, timeout_ms=1000)
-        for at in (-3, *sorted({TIMESTAMP + age + d for age in ages for d in (-1, 0, 1, 2)})):
+        for at in (-3, *sorted({TIMESTAMP + age + d for age in AGES for d in (-1, 0, 1, 2)})):
             note = f"from {start}, timestamp {at}"
             _ask(run, 7, note, (topic.name, [{"partition_index": 0, "timestamp": at}]))
 

@@ -199,3 +199,19 @@ def many_updates(run: Run) -> None:
         topics = [{"topic_id": state.topic.topic_id, "partitions": [{**row, "state_batches": [batch]}]}]
         run.quiet(WriteShareGroupStateRequest, 1, group_id=state.group, topics=topics)
     state.read("after all")
+
+
+@case
+def topic_without_partitions(run: Run) -> None:
+    """Beside a topic that has one."""
+    state = ShareState(run, run.topic())
+    state.initialize("new", 1, 5)
+    empty = {"topic_id": run.topic().topic_id, "partitions": []}
+    for note, cls, row in (
+        ("read", ReadShareGroupStateRequest, {"leader_epoch": 0}),
+        ("summary", ReadShareGroupStateSummaryRequest, {"leader_epoch": 0}),
+        ("write", WriteShareGroupStateRequest, {"state_epoch": 1, "start_offset": 6, "state_batches": []}),
+        ("delete", DeleteShareGroupStateRequest, {}),
+    ):
+        other = {"topic_id": state.topic.topic_id, "partitions": [{"partition": 0, **row}]}
+        state.ask(cls, note, topics=[empty, other])
