@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib
 import pkgutil
 from collections.abc import Callable
+from functools import cache
 
 from compat.differential.run import Run
 
@@ -46,6 +47,11 @@ def add_case(name: str, function: CaseFunction, kind: str = "") -> None:
 
 def all_cases() -> dict[str, CaseFunction]:
     """Name -> case, of all modules of this folder."""
+    _import_all()
+    return dict(_cases)
+
+
+@cache
+def _import_all() -> None:
     for module in pkgutil.iter_modules(__path__):
         importlib.import_module(f"{__name__}.{module.name}")
-    return dict(_cases)

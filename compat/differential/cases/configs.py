@@ -173,6 +173,7 @@ def incremental_broker(run: Run) -> None:
                 keys = ["log.retention.ms", "log.cleaner.threads", "log.cleanup.policy", "num.partitions"]
                 _describe(run, 4, "broker now", (BROKER, "1", keys), (BROKER, "", keys), documentation=False)
                 _describe(run, 4, "topic now", (TOPIC, topic, ["retention.ms", "cleanup.policy"]), documentation=False)
+            _alter(run, version, "the unknown key goes", (BROKER, name, [("no.such", DELETE, None)]))
 
 
 @case

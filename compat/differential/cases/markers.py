@@ -97,7 +97,8 @@ def places(run: Run) -> None:
         ask("no topics", marker(one))
         ask("no partitions", marker(one, (topic.name, [])))
         ask("two partitions", marker(one, (topic.name, [0, 1])))
-        ask("a partition twice", marker(one, (topic.name, [0, 0])))
+        with run.client.patience(2.0):
+            ask("a partition twice", marker(one, (topic.name, [0, 0])))
         ask("an unknown partition", marker(one, (topic.name, [9])))
         ask("a known and an unknown one", marker(one, (topic.name, [0, 9])))
         ask("an unknown topic", marker(one, ("no.such.topic", [0])))

@@ -1,0 +1,70 @@
+"""klamm sends the responses that Kafka has sent in the differential cases.
+
+`pytest compat/differential` also runs the slow ones.
+"""
+
+import importlib
+import linecache
+import sys
+from fnmatch import fnmatchcase
+
+import pytest
+
+from compat.differential import cases, fingerprint, recording
+from compat.differential.card import Card
+from compat.differential.cases import SPECIAL, all_cases
+
+WAITING = (
+    "sessions.*", "waiting_fetches.*", "share_delivery.*", "mutation_quota.*", "odd_frames.sizes", "odd_frames.headers",
+    "odd_frames.bodies", "scenarios.a_member_falls_silent", "share_fetch.odd_acknowledgements",
+    "dead_letters.topics_without_dead_letters", "live_configs.index_*", "random_requests.Metadata",
+    "random_requests.DescribeLogDirs", "streams_groups.delays", "streams_groups.refused_topics",
+    "streams_groups.wrong_partition_counts", "streams_groups.topologies",
+)  # fmt: skip
+"""Cases that wait for timers or take long, besides those with special brokers."""
+QUICK = [name for name in all_cases() if name not in SPECIAL and not any(fnmatchcase(name, w) for w in WAITING)]
+PARTS = 2
+
+
+@pytest.mark.parametrize("part", range(PARTS))
+def test_responses_are_those_of_kafka(part):
+    """A test is many cases, so that they share a broker and run in the same order with any number of workers."""
+    failures = []
+    with recording.brokers("klamm") as klamm:
+        for name in QUICK[part * len(QUICK) // PARTS : (part + 1) * len(QUICK) // PARTS]:
+            ran = recording.replay(klamm, name)
+            assert (ran.cut, bool(ran.left)) == ("", True), name
+            if unexplained := Card().add(name, ran.left, ran.differences):
+                failures.append(f"{name}: {recording.failure(name, unexplained)}")
+    assert not failures, "\n".join(failures)
+
+
+def test_every_case_is_recorded():
+    assert recording.outdated() == [], f"run `{recording.COMMAND}`"
+
+
+def test_a_changed_case_is_not_compared_with_the_old_recording(monkeypatch):
+    monkeypatch.setattr(recording, "fingerprint", lambda function: "changed")
+    with recording.brokers("klamm") as klamm, pytest.raises(recording.Outdated, match=recording.COMMAND):
+        recording.replay(klamm, QUICK[0])
+
+
+def test_a_fingerprint_follows_what_a_case_uses(tmp_path, monkeypatch):
+    monkeypatch.setattr(cases, "__path__", [*cases.__path__, str(tmp_path)])
+    monkeypatch.setattr(sys, "dont_write_bytecode", True)
+
+    def of(case="def one(run): send(run)", helper="LIMIT = 1\ndef send(run): run.ask(LIMIT)\ndef other(): return 1"):
+        (tmp_path / "made_helper.py").write_text(helper)
+        (tmp_path / "made.py").write_text(f"from {cases.__name__}.made_helper import send\n{case}")
+        importlib.invalidate_caches()
+        linecache.clearcache()
+        try:
+            return importlib.reload(fingerprint).fingerprint(importlib.import_module(f"{cases.__name__}.made").one)
+        finally:
+            del sys.modules[f"{cases.__name__}.made"], sys.modules[f"{cases.__name__}.made_helper"]
+
+    first = of()
+    assert of('def one(run):\n    "A docstring."\n    send(run)  # and a comment\ndef two(run): pass') == first
+    assert of(helper="LIMIT = 1\ndef send(run): run.ask(LIMIT)\ndef other(): return 2") == first
+    assert of("def one(run): send(run); send(run)") != first
+    assert of(helper="LIMIT = 2\ndef send(run): run.ask(LIMIT)") != first
