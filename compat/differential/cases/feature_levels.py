@@ -12,7 +12,7 @@ from klamm.kproto.messages.update_features import UpdateFeaturesRequest
 UPGRADE, SAFE, UNSAFE = 1, 2, 3
 ELR, GROUP, SHARE = "eligible.leader.replicas.version", "group.version", "share.version"
 STREAMS, TRANSACTION, METADATA = "streams.version", "transaction.version", "metadata.version"
-LEVELS = {ELR: 1, GROUP: 1, SHARE: 1, STREAMS: 1, TRANSACTION: 2, METADATA: 30}
+LEVELS = {ELR: 1, GROUP: 1, SHARE: 2, STREAMS: 1, TRANSACTION: 2, METADATA: 30}
 Update = tuple[str, int, int]
 """(feature, level, upgrade type)"""
 
@@ -52,7 +52,7 @@ def down_and_up(run: Run) -> None:
             _update(run, version, f"{feature} up", (feature, 1, UPGRADE))
             _update(run, version, f"{feature} up again", (feature, 1, UPGRADE))
             # Version 0 cannot go down: Kafka does not look at its own word for that.
-            _update(run, 2, "as it was", (feature, 1, UPGRADE))
+            _update(run, 2, "as it was", (feature, LEVELS[feature], UPGRADE))
             _finalized(run)
 
 

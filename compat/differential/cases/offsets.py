@@ -79,6 +79,7 @@ def wrong_commits(run: Run) -> None:
         _commit(run, version, "topic twice", group, (topic, [{}]), (topic, [{"committed_offset": 7}]))
         if version >= 7:
             _commit(run, version, "instance", group, (topic, [{}]), group_instance_id="i")
+    run.ask(DeleteGroupsRequest, 2, "the group without a name, which other cases would see", groups_names=[""])
 
 
 @case
