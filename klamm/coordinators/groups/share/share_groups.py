@@ -66,6 +66,8 @@ class ShareGroups:
         self._initializing: dict[SharePartitionKey, InitializeShareGroupStateRequest] = {}
         """The newest request for each partition. Earlier ones count no more: if one was repeated after members have
         begun to read, it would reset what they have acknowledged."""
+        self._new: set[SharePartitionKey] = set()
+        """Partitions of topics that are new to their group, until they are initialized."""
 
     # Members
 
@@ -80,13 +82,24 @@ class ShareGroups:
 
         def respond(beat: Heartbeat) -> ShareGroupHeartbeatResponse:
             if beat.uninitialized:
-                self._initialize(request.group_id, beat.uninitialized, beat.state_epoch)
+                self._initialize(request.group_id, self._starts(request.group_id, beat.uninitialized), beat.state_epoch)
             return beat.response
 
         beat = self._runtime.execute(
             request.group_id, lambda shard: shard.shares.heartbeat(context, request), heartbeat_error
         )
         return mapped(beat, respond)
+
+    def _starts(self, group_id: str, offsets: Offsets) -> Offsets:
+        """A repeated request has the start offsets of the first one, although the group knows the topic by then."""
+        starts: dict[bytes, dict[int, int]] = {}
+        for topic_id, found in offsets.items():
+            for index, offset in found.items():
+                key = SharePartitionKey(group_id, topic_id, index)
+                if offset < 0:
+                    self._new.add(key)
+                starts.setdefault(topic_id, {})[index] = -1 if key in self._new else offset
+        return starts
 
     def _initialize(self, group_id: str, offsets: Offsets, state_epoch: int) -> Reply[Failures]:
         """Initialize the state of partitions. Resolves with the failures once the group has the result."""
@@ -122,6 +135,8 @@ class ShareGroups:
                     del newest[key]
                     ended = refused if (key.topic_id, key.partition) in failures else done
                     ended.setdefault(key.topic_id, set()).add(key.partition)
+                    if ended is done:
+                        self._new.discard(key)
             if done:
                 self._record(group_id, lambda shard: shard.share_offsets.initialized(group_id, done))
             if refused:
