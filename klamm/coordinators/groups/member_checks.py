@@ -41,11 +41,14 @@ def check_epoch(kind: str, member: EpochMember, epoch: int, has_lost_response: b
         return
     if epoch == member.previous_epoch and epoch < member.epoch and has_lost_response:
         return
+    detail = ""
+    if kind == "share" and epoch < member.epoch:
+        detail = f", and it does not match the previous member epoch ({member.previous_epoch})"
     raise KafkaError(
         errors.FENCED_MEMBER_EPOCH,
         f"The {kind} group member has a {'greater' if epoch > member.epoch else 'smaller'} member epoch ({epoch}) "
-        f"than the one known by the group coordinator ({member.epoch}). The member must abandon all its partitions and "
-        "rejoin.",
+        f"than the one known by the group coordinator ({member.epoch}){detail}. The member must abandon all its "
+        "partitions and rejoin.",
     )
 
 

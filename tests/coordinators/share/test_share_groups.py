@@ -203,3 +203,24 @@ async def test_added_partitions_are_read_from_their_start(is_initializing: bool)
         for topic in lab.states.requests[-1].topics
     }
     assert starts == {"t": [(1, 0), (2, 0)], "u": [(0, -1)]}
+
+
+async def test_the_message_for_an_old_epoch_names_the_previous_one() -> None:
+    lab = ShareGroupLab(t=1)
+    member = lab.sharer("a").join()
+    member.beat()
+    assert member.send(1) == errors.FENCED_MEMBER_EPOCH
+    assert "(3), and it does not match the previous member epoch (2)." in member.answer.error_message
+
+
+async def test_a_repeated_initialization_has_the_same_start_offsets() -> None:
+    """Otherwise a group that starts with the latest records would get all old ones."""
+    lab = ShareGroupLab(t=1)
+    lab.states.hold = True
+    member = lab.sharer("a").join()
+    lab.grow("t", 1, 2)
+    member.beat()
+    lab.advance(31000)
+    member.beat()
+    starts = [[row.start_offset for row in request.topics[0].partitions] for request in lab.states.requests]
+    assert starts == [[-1], [0], [-1, 0]]

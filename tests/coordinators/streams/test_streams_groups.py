@@ -310,3 +310,11 @@ async def test_which_changes_of_a_static_member_cause_an_assignment(fields: dict
     epoch = first.epoch
     first.leave(-2)
     assert lab.thread("b", instance_id="i", **{"process_id": "p", **fields}).join().epoch == epoch + rise
+
+
+async def test_the_first_member_that_requests_a_shutdown_is_named() -> None:
+    lab = StreamsLab(t=2)
+    first, second = lab.thread("a").join(), lab.thread("b").join()
+    first.beat(shutdown_application=True)
+    second.beat(shutdown_application=True)
+    assert [status.status_detail.split()[3] for status in second.answer.status] == ["a"]

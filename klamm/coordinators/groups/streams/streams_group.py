@@ -116,6 +116,11 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
         if self._holders is not None:
             _hold(self._holders, member)
 
+    def request_shutdown(self, member_id: str) -> None:
+        """The first member stays the one that is named: it has the error, and the others follow it."""
+        if self.shutdown_member_id is None:
+            self.shutdown_member_id = member_id
+
     # Queries
 
     @property

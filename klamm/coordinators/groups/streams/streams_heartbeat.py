@@ -102,7 +102,7 @@ class StreamsHeartbeat:
     def _leave(self, changes: Changes, request: StreamsGroupHeartbeatRequest) -> StreamsResult:
         group = streams_group(self._groups, request.group_id)
         if request.shutdown_application:
-            group.shutdown_member_id = request.member_id
+            group.request_shutdown(request.member_id)
         if request.instance_id is None:
             member = group.member(request.member_id)
         else:
@@ -150,7 +150,7 @@ class StreamsHeartbeat:
         moved = self._reconcile(changes, group, updated, target, owned)
         self._removal.set_session(changes, group_id, updated.member_id, times.session_timeout_ms)
         if request.shutdown_application:
-            group.shutdown_member_id = updated.member_id
+            group.request_shutdown(updated.member_id)
         status = statuses(group, moved, application.configured, delay, values.required_tags)
         has_new_tasks = request.member_epoch == JOINS or moved.assigned != member.assigned
         # Kafka does not repeat a lost response, and nobody processes the tasks that were in it.
