@@ -34,19 +34,19 @@ class ShareRecords:
         self, log: PartitionLog, offsets: range, max_bytes: int, *, min_one: bool, marks_aborted: bool
     ) -> None:
         self.batches: list[FetchedBatch] = []
-        self._needed = offsets.start
+        self._log, self._max_bytes, self._min_one = log, max_bytes, min_one
+        self._offset, self._end_offset, self._position = offsets.start, _segment_end(log, offsets), 0
+        """The next batch, the end of those that may be read, and the size of `batches`."""
         self._pieces: list[bytes | bytearray | memoryview] = []
+        self._unparsed: Iterator[Batch] = iter(())
         self._aborted = _Aborted(log, offsets.start) if marks_aborted else None
-        self._unread = self._read(log, offsets, max_bytes, min_one)
 
     def read_to(self, offset: int) -> None:
         """Add batches up to the first one that has `offset` or follows it, if there are so many. Raises KafkaError."""
-        self._needed = offset
-        if not self.batches or self.batches[-1].last < offset:
-            for batch in self._unread:
-                self.batches.append(batch)
-                if batch.last >= offset:
-                    break
+        while self._offset <= offset and (batch := next(self._unparsed, None) or self._read_more(offset)):
+            start, is_aborted = self._position, self._aborted is not None and self._aborted.has(batch)
+            self._offset, self._position = batch.next_offset, start + len(batch.view)
+            self.batches.append(FetchedBatch(batch.base_offset, self._offset - 1, start, self._position, is_aborted))
 
     def holding(self, acquired: Sequence[Acquired]) -> memoryview:
         """The batches from the first to the last acquired offset. One in a gap counts to the batch before it."""
@@ -55,25 +55,27 @@ class ShareRecords:
         data = self._pieces[0] if len(self._pieces) == 1 else b"".join(self._pieces)
         return memoryview(data)[self.batches[low].start : self.batches[high].end]
 
-    def _read(self, log: PartitionLog, offsets: range, max_bytes: int, min_one: bool) -> Iterator[FetchedBatch]:
-        offset, position, aborted = offsets.start, 0, self._aborted
-        while offset < offsets.stop:
-            size = min(self._next_size(offset, position), max(max_bytes - position, 0))
-            data = log.read(offset, size, max_offset=offsets.stop, copied=True).data
-            if not data or (position + len(data) > max_bytes and (position or not min_one)):
-                return
-            self._pieces.append(data)
-            for batch in batches(data):
-                start, offset = position, batch.next_offset
-                position += len(batch.view)
-                yield FetchedBatch(batch.base_offset, offset - 1, start, position, bool(aborted and aborted.has(batch)))
+    def _read_more(self, last_offset: int) -> Batch | None:
+        """Read enough for `last_offset`, if the records are as large as those so far. Returns the first batch."""
+        if self._offset >= self._end_offset:
+            return None
+        size, room = _READ_BYTES_MIN, self._max_bytes - self._position
+        if self.batches:
+            guess = self._position * (last_offset + 1 - self._offset) // (self._offset - self.batches[0].first)
+            size += min(guess, self._position * _GROWTH_MAX)
+        data = self._log.read(self._offset, max(min(size, room), 0), max_offset=self._end_offset, copied=True).data
+        if len(data) > room and (self.batches or not self._min_one):
+            return None
+        self._pieces.append(data)
+        self._unparsed = batches(data)
+        return next(self._unparsed, None)
 
-    def _next_size(self, offset: int, position: int) -> int:
-        """Enough for the needed offsets, if their records are as large as those so far."""
-        if not position:
-            return _READ_BYTES_MIN
-        guess = position * (self._needed + 1 - offset) // (offset - self.batches[0].first)
-        return min(guess, position * _GROWTH_MAX) + _READ_BYTES_MIN
+
+def _segment_end(log: PartitionLog, offsets: range) -> int:
+    """Where the offsets end in the segment that has their first batch. Like Fetch, a share fetch reads one segment."""
+    found = log.reader.position_of(offsets.start) if offsets else None
+    following = None if found is None else log.segments.after(found[0])
+    return offsets.stop if following is None else min(offsets.stop, following.base_offset)
 
 
 class _Aborted:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -64,20 +65,20 @@ class WaitingShareFetch:
             self._finish({})
             return True
         self._is_busy = True
-        readable, size = self._readable()
+        readable, size = self._readable(self._min_bytes)
         is_loading = any(not partition.is_loaded for partition in self._watched if partition.failure is None)
         fetched: dict[TopicPartition, Fetched] = {}
         is_done = is_last or size >= self._min_bytes or (bool(self._failed) and not is_loading)
         if is_done:
             fetched = self._acquire(readable)
-            # If all records were those of aborted transactions, the fetch waits for others.
-            is_done = is_last or bool(fetched or self._failed) or bool(self._readable()[0])
+            # After aborted records and gaps the fetch waits for others. If there are some, the next one gets them.
+            is_done = is_last or bool(fetched or self._failed) or bool(self._readable(math.inf)[0])
         self._is_busy = False
         if is_done:
             self._finish({**self._failed, **fetched})
         return is_done
 
-    def _readable(self) -> tuple[dict[TopicPartition, SharePartition], float]:
+    def _readable(self, min_bytes: float) -> tuple[dict[TopicPartition, SharePartition], float]:
         """The partitions with something to acquire, and their bytes, which are counted up to `min_bytes`."""
         readable: dict[TopicPartition, SharePartition] = {}
         total = 0.0
@@ -89,7 +90,7 @@ class WaitingShareFetch:
                 if partition not in self._watched:
                     self._watched[partition] = None
                     partition.wait(self._wake)
-                if partition.is_loaded and (size := partition.readable_bytes(is_counted=total + 1 < self._min_bytes)):
+                if partition.is_loaded and (size := partition.readable_bytes(is_counted=total + 1 < min_bytes)):
                     readable[key] = partition
                     total += size
             except Exception as error:

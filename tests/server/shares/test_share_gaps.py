@@ -155,3 +155,22 @@ def test_every_record_arrives_wherever_the_gaps_are(seed: int) -> None:
     assert len(accepted) == len(set(accepted))
     assert not log.aborted.intersection(accepted)
     assert {offset for offset in log.kept - log.aborted if offset >= log_start} <= set(accepted)
+
+
+def test_a_fetch_waits_at_a_gap_before_an_open_transaction() -> None:
+    lab = ShareLab([*batches(0, 1), transactional(range(50, 60), 7)], isolation_level=1)
+    a = lab.member()
+    assert a.drain() == list(range(10))
+    found = a.begin_fetch(max_wait_ms=500)
+    assert found == []
+    lab.leader.append([marker(60, 7, commit=True)])
+    assert found[0][0].acquired == [(50, 60, 1)]
+
+
+def test_a_fetch_ends_with_its_segment() -> None:
+    lab = ShareLab(batches(0, 1))
+    lab.leader.log.roll()
+    lab.leader.append(batches(10, 1))
+    a = lab.member()
+    assert a.begin_fetch(min_bytes=1 << 20, max_wait_ms=500)[0][0].acquired == [(0, 9, 1)]
+    assert a.fetch() == [(10, 19, 1)]
