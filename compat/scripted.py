@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 
 from compat.allow_list import Lists, held
 from compat.external import DISPOSABLE_HELP, ExternalTarget, interrupt_on_signals
-from compat.guard.gate import NOT_CONFINED, gated
+from compat.guard.gate import INVALID_NAME, NOT_CONFINED, gated
 from compat.kafka_jars import ROOT
 from compat.scenario import free_name
 from compat.suites import Result, Suite
@@ -32,6 +32,12 @@ Outcomes = dict[str, Any]
 _HERE = Path(__file__).resolve().parent
 _KINDS: Mapping[str, type[KlammTarget] | type[KafkaTarget]] = {"klamm": KlammTarget, "kafka": KafkaTarget}
 SCRIPT_TIMEOUT_S = 420.0
+_NOT_ON_GUARDED = {
+    **dict.fromkeys(("create-topic-bad-name", "produce-bad-topic"), INVALID_NAME),
+    **dict.fromkeys(
+        ("describe-cluster", "describe-topic", "list-topics", "configs"), "it shows the size or settings of the server"
+    ),
+}
 
 
 class Script(NamedTuple):
@@ -92,6 +98,13 @@ class Script(NamedTuple):
         failed |= {self.test(step): "not recorded on real Kafka" for step in seen if step not in recorded}
         return Result([self.test(step) for step in seen if self.test(step) not in failed], failed)
 
+    def compare_confined(self, target: Target) -> Result:
+        """Run it through the gate of a guarded server, where some steps cannot have the recorded outcome."""
+        result = self.lists().sorted_out(target.name, self.compare(target.bootstrap))
+        reasons = {self.test(step): why for step, why in _NOT_ON_GUARDED.items() if self.test(step) in result.failed}
+        failed = {test: why for test, why in result.failed.items() if test not in reasons}
+        return Result(result.passed, failed, {**result.skipped, **reasons})
+
     def suite(self) -> Suite:
         """As a suite of the kit; steps that need not be equal are shown as skipped when they differ.
 
@@ -104,7 +117,7 @@ class Script(NamedTuple):
                 return Result([], {}, {test: f"{why} [not run]" for test, why in lists.later.items()})
             return lists.sorted_out(target.name, self.compare(target.bootstrap))
 
-        confined = run if self.is_confined else None
+        confined = self.compare_confined if self.is_confined else None
         return Suite(self.name, self.version, run, needs=self.needs, packages=self.packages, run_confined=confined)
 
 
@@ -189,10 +202,16 @@ def main() -> int:
             if options.record:
                 script.record(script.run(target.bootstrap, free_name(name.replace("_", "-"))))
                 print(f"{name}: recorded in {time.monotonic() - began:.1f} s")
-            elif kind is None and not options.disposable and not script.is_confined:
-                print(f"{name}: skipped: {NOT_CONFINED}")
-            else:
+            elif kind is not None or options.disposable:
                 status |= check(script, target)
+            elif script.is_confined:
+                result = script.compare_confined(target)
+                for verdict, tests in (("skipped", result.skipped), ("failed", result.failed)):
+                    sys.stdout.writelines(f"{test}: {verdict}: {why}\n" for test, why in tests.items())
+                print(f"{name}: {len(result.passed)} passed")
+                status |= bool(result.failed)
+            else:
+                print(f"{name}: skipped: {NOT_CONFINED}")
     return status
 
 

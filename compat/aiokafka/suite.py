@@ -11,7 +11,16 @@ from compat.suites import pytest_suite, version_of
 HERE = Path(__file__).resolve().parent
 PACKAGE = "aiokafka"
 VERSION = version_of(PACKAGE)
-SCRIPTS = [Script("aiokafka_steps", VERSION, HERE, partial(module_steps, "compat.aiokafka.steps"), packages=(PACKAGE,))]
+SCRIPTS = [
+    Script(
+        "aiokafka_steps",
+        VERSION,
+        HERE,
+        partial(module_steps, "compat.aiokafka.steps"),
+        packages=(PACKAGE,),
+        is_confined=True,
+    )
+]
 SUITES = [
     pytest_suite("aiokafka", VERSION, packages=(PACKAGE,)),
     *(script.suite() for script in SCRIPTS),

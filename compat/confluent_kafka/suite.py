@@ -18,6 +18,7 @@ SCRIPTS = [
         HERE,
         partial(module_steps, "compat.confluent_kafka.steps"),
         packages=(PACKAGE,),
+        is_confined=True,
     )
 ]
 SUITES = [

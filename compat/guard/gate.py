@@ -27,6 +27,7 @@ from klamm.kproto.frame import read_request_header, response_prefix
 from klamm.proxy.addresses import endpoints, has_addresses
 
 NOT_CONFINED: Final = "it is not known to stay within the prefix of the run; --disposable allows it"
+INVALID_NAME: Final = "the guard refuses the invalid name of this step"
 _HOST: Final = "127.0.0.1"
 _TIMEOUT_S: Final = 330.0
 """A JoinGroup can wait for five minutes."""

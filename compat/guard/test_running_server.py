@@ -17,7 +17,7 @@ from compat.access import connect
 from compat.cluster import ClusterTarget
 from compat.external import ExternalTarget
 from compat.fitting import fit
-from compat.guard.gate import NOT_CONFINED, gated
+from compat.guard.gate import INVALID_NAME, NOT_CONFINED, gated
 from compat.guard.owner import SETTINGS, Owner
 from compat.kafka_cluster import KafkaCluster
 from compat.kafka_jars import ROOT
@@ -130,7 +130,8 @@ def test_suites_run_within_the_prefix_or_not_at_all(klamm: str, tmp_path: Path) 
     report, _ = _card(klamm, tmp_path, ("aiokafka", "mirror_maker"), "--against", "klamm")
     rows = {row["suite"]: row for row in report["suites"]}
     assert (rows["aiokafka"]["target"]["passed"] > 5, rows["aiokafka"]["target"]["failed"]) == (True, {})
-    assert rows["aiokafka"]["lost"] == {}
+    assert (rows["aiokafka"]["lost"], rows["aiokafka_steps"]["target"]["failed"]) == ({}, {})
+    assert INVALID_NAME in rows["aiokafka_steps"]["target"]["skipped"].values()
     assert rows["mirror_maker"]["not_run"] == NOT_CONFINED
 
 

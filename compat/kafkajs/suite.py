@@ -19,7 +19,7 @@ def _run(bootstrap: str, name: str) -> Outcomes:
     return steps_of([kafka_jars.program("node"), "steps.js", bootstrap, name], directory=package)
 
 
-SCRIPTS = [Script("kafkajs_steps", VERSION, HERE, _run, ("node", "npm"))]
+SCRIPTS = [Script("kafkajs_steps", VERSION, HERE, _run, ("node", "npm"), is_confined=True)]
 SUITES = [
     pytest_suite("kafkajs", VERSION, needs=("node", "npm")),
     *(script.suite() for script in SCRIPTS),

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from compat.guard.gate import NOT_CONFINED, gated
+from compat.guard.gate import INVALID_NAME, NOT_CONFINED, gated
 from compat.kit.pairs import Wanted
 from compat.providers import OwnedTarget
 from compat.suites import Result, Suite, judge
@@ -70,7 +70,7 @@ def _run_one(suite: Suite, broker: OwnedTarget, row: Row, side: str, is_guarded:
         result = _result(suite, target)
         if result.failed:
             result = either(result, _result(suite, target))
-    if refusals and result.failed:
+    if refusals and result.failed and INVALID_NAME not in result.skipped.values():  # unexpected refusals
         why = f"the guard refused a request of the suite: {refusals[0]}"
         result = Result(result.passed, {}, {**result.skipped, **dict.fromkeys(result.failed, why)})
         row["left_out"] = why

@@ -22,5 +22,5 @@ def _run(bootstrap: str, name: str) -> Outcomes:
     return steps_of([kafka_jars.program("java"), *_JVM_OPTIONS, "-cp", classpath, "Transactions", bootstrap, name])
 
 
-SCRIPTS = [Script("spring_transactions", VERSION, HERE, _run, ("java", "mvn"))]
+SCRIPTS = [Script("spring_transactions", VERSION, HERE, _run, ("java", "mvn"), is_confined=True)]
 SUITES = [script.suite() for script in SCRIPTS]
