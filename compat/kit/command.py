@@ -212,7 +212,7 @@ def _cases_report(
             report |= {"target_name": pair.left.name, "against_name": pair.right.name}
             if prefix := pair.plan().prefix:
                 report["prefix"] = prefix
-                _note(f"this run changes only what begins with {prefix}, and removes it at the end\n")
+                _note(f"the cases change only what begins with {prefix}, and remove it at the end\n")
             _run_cases(pair, usual, card, errors, broken, options.short, deadline)
             if options.random:
                 report["random"] = search(pair, card, options.random, options.seed, _note, _random_apis(options))

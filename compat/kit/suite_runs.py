@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from compat.external import ExternalTarget
 from compat.guard.gate import INVALID_NAME, NOT_CONFINED, gated
 from compat.kit.pairs import Wanted
 from compat.providers import OwnedTarget
@@ -43,6 +44,8 @@ def run(
         if not open_rows:
             continue
         with wanted.make(name, _SETTINGS) as broker:
+            if isinstance(broker, ExternalTarget) and broker.server.guard:
+                note(f"the suites change only what begins with {broker.server.guard.prefix}\n")
             for suite, row in open_rows:
                 note(f"suite {suite.name} on {broker.name}")
                 began = time.monotonic()
