@@ -34,7 +34,7 @@ def test_merged_batches(seed: int) -> None:
     batches: list[StateBatch] = []
     expected: dict[int, tuple[int, int]] = {}
     for _ in range(60):
-        first = random_.randrange(60)
+        first = random_.randrange(60 if seed % 2 else 200)  # with more room, more batches have no neighbour
         new = StateBatch(first, first + random_.randrange(12), random_.choice([0, 2, 4]), random_.randrange(1, 4))
         merge(batches, [new])
         for offset, state in by_offset([new]).items():
@@ -44,6 +44,7 @@ def test_merged_batches(seed: int) -> None:
             cut(batches, start)
             expected = {offset: state for offset, state in expected.items() if offset >= start}
         assert by_offset(batches) == expected
+        assert all(batch.first_offset <= batch.last_offset for batch in batches)
         for one, two in pairwise(batches):
             assert one.last_offset < two.first_offset
             assert one.last_offset + 1 < two.first_offset or one[2:] != two[2:]

@@ -7,7 +7,7 @@ from collections import defaultdict
 
 import pytest
 
-from klamm.coordinators.shares.state_batches import StateBatch
+from klamm.coordinators.shares.state_batches import ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, StateBatch
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.server.shares.acquiring import FetchedBatch, Limits, acquire
@@ -186,3 +186,50 @@ def test_locks_keep_their_end_after_a_partial_acknowledgement() -> None:
     delivery.settle(delivery.acknowledge("a", [Acknowledgement(3, 4, ACCEPT)], LIMIT, 0), is_stored=True)
     assert delivery.expire(99, LIMIT) == []
     assert [batch[:2] for batch in delivery.expire(100, LIMIT)] == [(0, 2), (5, 9)]
+
+
+def held(count: int = 10) -> Delivery:
+    """Member a has so many records."""
+    delivery = Delivery(0)
+    acquire(delivery, "a", log_from(0, count), limits())
+    return delivery
+
+
+def test_the_states_that_acknowledgements_store() -> None:
+    """Only rejected records go to a dead-letter topic."""
+    delivery = held()
+    delivery.failed_state = ARCHIVING
+    rows = [Acknowledgement(2 * n + 1, 2 * n + 2, kind) for n, kind in enumerate((ACCEPT, GAP, REJECT, RELEASE))]
+    changed = delivery.acknowledge("a", rows, LIMIT, 0)
+    assert [batch.delivery_state for batch in changed] == [ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE]
+    assert delivery.delivered_with(changed) == 4
+    delivery.settle(changed, is_stored=True)
+    assert delivery.delivered == 4
+    assert delivery.archive(0, 9) == [(5, 6, ARCHIVED, 1)]
+    assert delivery.archive(0, 9) == []
+
+
+def test_a_release_leaves_out_what_is_acknowledged_or_being_stored() -> None:
+    delivery = held()
+    delivery.settle(delivery.acknowledge("a", [Acknowledgement(2, 3, ACCEPT)], LIMIT, 0), is_stored=True)
+    delivery.acknowledge("a", [Acknowledgement(6, 7, ACCEPT)], LIMIT, 0)
+    assert [batch[:2] for batch in delivery.release("a", LIMIT)] == [(0, 1), (4, 5), (8, 9)]
+
+
+def test_the_first_new_offset_cannot_be_acknowledged() -> None:
+    with pytest.raises(KafkaError) as refused:
+        held().acknowledge("a", [Acknowledgement(0, 10, ACCEPT)], LIMIT, 0)
+    assert refused.value.code == errors.INVALID_REQUEST
+
+
+def test_deleted_records_are_not_delivered_again() -> None:
+    delivery = held()
+    delivery.settle(delivery.acknowledge("a", [Acknowledgement(6, 7, ACCEPT)], LIMIT, 0), is_stored=True)
+    delivery.skip_to(3)
+    assert [batch[:2] for batch in delivery.expire(1000, LIMIT)] == [(3, 5), (8, 9)]
+    delivery.skip_to(6)
+    assert (delivery.start_offset, delivery.next_offset, delivery.delivered) == (8, 8, 0)
+
+
+def test_a_stored_batch_can_begin_before_the_start_offset() -> None:
+    assert Delivery(5, [StateBatch(2, 7, AVAILABLE, 1)]).next_offset == 5
