@@ -111,3 +111,22 @@ def test_markers_in_other_forms():
     assert read_marker(marker(2)) is None, "a change of leader ends no transaction"
     with pytest.raises(KafkaError, match="without a coordinator epoch"):
         read_marker(marker(records.CONTROL_COMMIT, b"short"))
+
+
+def test_a_snapshot_replaces_all_that_was_known_of_producers():
+    state = ProducerState()
+    state.append(1, 0, 0, 20, 20, 0, True)
+    state.append_marker(1, 0, 0, 21, 0, False)
+    state.append(2, 0, 0, 22, 22, 0, True)
+    state.load([], 10)
+    assert state.go_back(10, -1)
+    assert (state.producers, state.first_unstable_offset) == ({}, None)
+
+
+def test_a_failed_directory_is_closed_without_writing(lab):
+    log = lab.open()
+    lab.append(log)
+    names = lab.disk.list_directory(log.directory)
+    log.log_dir.fail(OSError("broken"))
+    log.close()
+    assert lab.disk.list_directory(log.directory) == names

@@ -160,3 +160,11 @@ def test_a_new_epoch_has_no_duplicates_of_the_old_one() -> None:
     take(state, 1, sequence=1)
     assert [take(state, 2, 0, epoch=1), take(state, 3, 1, epoch=1)] == [None, None]
     assert take(state, 4, 0, epoch=1).last_offset == 2
+
+
+def test_only_a_producer_without_batches_must_begin_at_sequence_0(state: ProducerState) -> None:
+    verified(state)
+    take(state, 0)
+    state.append_marker(PRODUCER, 0, 0, 1, 0, False)
+    state.begin_verification(PRODUCER, 0, 1, 0, begins_at_zero=True).verified_epoch = 0
+    assert take(state, 2, sequence=1) is None

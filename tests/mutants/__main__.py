@@ -6,6 +6,7 @@ with one function replaced, and runs only the tests that reach its line, the qui
 """
 
 import argparse
+import functools
 import gc
 import os
 import resource
@@ -26,6 +27,7 @@ from tests.mutants.changes import mutants_of
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 SUBJECTS = tomllib.loads((HERE / "subjects.toml").read_text())
+_CACHE = type(functools.cache(len))
 MEMORY_BYTES = 4 << 30
 """For a mutant, whose loop may never end."""
 
@@ -40,6 +42,9 @@ class Trial:
     def pytest_runtestloop(self, session):
         self._measure(session.items)
         paths = set(map(str, self.sources))
+        for each in gc.get_objects():
+            if type(each) is _CACHE and getattr(each.__wrapped__, "__module__", "").startswith("klamm."):
+                each.cache_clear()  # or a mutant would get the results of the function without the bug
         live = [each for each in gc.get_objects() if type(each) is FunctionType and each.__code__.co_filename in paths]
         gc.freeze()
         running = {}
@@ -86,7 +91,9 @@ class Trial:
                 left_s -= self.seconds[item]
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
         for item, following in zip(tests, [*tests[1:], None], strict=False):
-            signal.alarm(int(10 * self.seconds[item]) + 5)
+            # A loop without an end is found by its CPU time, as a busy machine must not count as a test.
+            signal.setitimer(signal.ITIMER_PROF, 10 * self.seconds[item] + 3)
+            signal.alarm(int(10 * self.seconds[item]) + 30)
             if not _passes(item, following):
                 return False
         return True

@@ -17,6 +17,7 @@ from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.describe_cluster import DescribeClusterRequest
 from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
+from klamm.kproto.messages.describe_topic_partitions import DescribeTopicPartitionsRequest
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.header import RequestHeader
@@ -188,6 +189,21 @@ class TestAuthorization:
         for refused, is_denied in (({needed}, True), (set(Operation) - {needed}, False)):
             self.refuse(*((operation, None) for operation in refused))
             assert bool(set(codes(await self.client.ask(request, version))) & DENIED) is is_denied
+
+    async def test_a_cursor_names_no_topic_if_all_requested_ones_are_refused(self) -> None:
+        self.refuse((Operation.DESCRIBE, None))
+        topics = [DescribeTopicPartitionsRequest.TopicRequest(name="secret")]
+        response = await self.client.ask(DescribeTopicPartitionsRequest(topics=topics, response_partition_limit=1), 0)
+        assert ([(row.name, row.error_code) for row in response.topics], response.next_cursor) == (
+            [("secret", 29)],
+            None,
+        )
+
+    async def test_fields_of_other_versions_are_not_checked(self) -> None:
+        """They have their default, an empty name."""
+        self.refuse((Operation.DESCRIBE, ""))
+        response = await self.client.ask(FindCoordinatorRequest(coordinator_keys=["g"]), 4)
+        assert not set(codes(response)) & DENIED
 
     async def test_the_creator_of_a_topic_sees_its_settings_only_with_permission(self) -> None:
         self.refuse((Operation.DESCRIBE_CONFIGS, "a"))
