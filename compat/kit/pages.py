@@ -54,8 +54,9 @@ def _compatibility(report: Report, itself: Report) -> Iterator[str]:
     yield "    klamm compat run --json compat/results/klamm.json"
     yield ""
     yield from wrap(
-        f"When Kafka is compared with itself, **{share(itself)}** of {itself['answers']} responses are equal "
-        "([result](../compat/results/kafka-itself.json)), so differences are not due to chance. "
+        f"When Kafka is compared with itself, **{share(itself)}** of {itself['answers']} responses in "
+        f"{itself['cases']} cases are equal ([result](../compat/results/kafka-itself.json)), so differences are not "
+        "due to chance. "
         "[Another server, kfake](compatibility-kfake.md), was compared with Kafka in the same way.",
         WIDTH,
     )
