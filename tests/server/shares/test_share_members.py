@@ -153,12 +153,13 @@ def test_renewal_can_be_disabled(topic: Topic) -> None:
 def test_where_groups_begin(topic: Topic) -> None:
     produce(topic.wire, topic.name, 3, timestamp=1_600_000_000_000)
     topic.produce(2)
-    for reset, first in (("earliest", 0), ("latest", 5), ("by_duration:PT1H", 3)):
+    # The old records are in a segment of their own, with which a fetch ends.
+    for reset, expected in (("earliest", [(0, 2, 1)]), ("latest", []), ("by_duration:PT1H", [(3, 4, 1)])):
         a = topic.member(topic.group(-1, share_auto_offset_reset=reset))
         found = a.fetch(max_wait_ms=20)
-        while not found and first < 5:
+        while expected and not found:
             found = a.fetch(max_wait_ms=20)
-        assert found == ([(first, 4, 1)] if first < 5 else [])
+        assert found == expected
 
 
 def test_committed_records(topic: Topic) -> None:
