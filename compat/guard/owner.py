@@ -11,11 +11,13 @@ from compat.guard.client import Client, Server, error_codes
 from compat.waiting import wait_until
 from klamm.kproto import errors
 
+_DAY_MS: Final = 86_400_000
 SETTINGS: Final[Mapping[str, str]] = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
     "log.retention.check.interval.ms": "500",
     "log.initial.task.delay.ms": "100",
+    "transaction.max.timeout.ms": str(_DAY_MS),  # the open transaction must outlast a slow run
 }
 """Of the owner's server. Without the dynamic `log.retention.ms`, the old records are gone within a second."""
 TOPICS: Final = ("ledger", "orders", "kit-foo", "kit-0123456789ab-0-other", "no.such.topic", "t", "collide.with_it")
@@ -70,7 +72,7 @@ class Owner:
         offsets = [{"name": "ledger", "partitions": [{"partition_index": 0, "committed_offset": 7}]}]
         for group in GROUPS:
             self.do("OffsetCommit", 8, group_id=group, topics=offsets)
-        producer = self.do("InitProducerId", transactional_id="nobody", transaction_timeout_ms=900000)
+        producer = self.do("InitProducerId", transactional_id="nobody", transaction_timeout_ms=_DAY_MS)
         self.do("AddOffsetsToTxn", transactional_id="nobody", producer_id=producer.producer_id,
                 producer_epoch=producer.producer_epoch, group_id="shop")  # fmt: skip
         acl = {"principal": "User:billing", "host": "*", "operation": 4, "permission_type": 3, "resource_type": _TOPIC}
