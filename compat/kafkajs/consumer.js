@@ -24,7 +24,7 @@ class Consumer {
 
   /** Read from the first offset. kafkajs cannot read outside a group: the group is one that nobody else uses. */
   assign(topic) {
-    this.group = `assign-${randomUUID()}`
+    this.group = `${topic}-${randomUUID()}`
     return this.subscribe(topic)
   }
 
