@@ -7,7 +7,9 @@ at that time. Only aborted transactions have one, in the segment of their marker
 from __future__ import annotations
 
 import struct
+from bisect import bisect_left
 from collections.abc import Callable
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from klamm.log.index_entries import CorruptIndex
@@ -87,8 +89,10 @@ class TxnIndex:
     def collect(self, fetch_offset: int, upper_bound: int) -> tuple[list[AbortedTxn], bool]:
         """The aborted transactions that overlap [fetch_offset, upper_bound), and whether these are all."""
         found: list[AbortedTxn] = []
-        for aborted in self.entries:
-            if aborted.last_offset >= fetch_offset and aborted.first_offset < upper_bound:
+        entries = self.entries
+        for index in range(bisect_left(entries, fetch_offset, key=attrgetter("last_offset")), len(entries)):
+            aborted = entries[index]
+            if aborted.first_offset < upper_bound:
                 found.append(aborted)
             if aborted.last_stable_offset >= upper_bound:
                 return found, True

@@ -12,6 +12,7 @@ from klamm.log.cleaner.plan import dirtiness, planning
 from klamm.log.partition_log import PartitionLog
 from klamm.log.txn_index import TxnIndex
 from klamm.log.validation import COORDINATOR
+from tests.counting import bytecodes
 
 DAY_MS = 86_400_000
 
@@ -115,3 +116,13 @@ def test_a_start_forgets_the_producers_of_old_snapshots(lab: Any, is_clean: bool
     assert set(again.producers.producers) == {2, 3}, "producer 3 has an open transaction"
     again.advance_high_watermark()
     assert (again.last_stable_offset, again.high_watermark) == (2, 4)
+
+
+def test_a_read_does_not_go_through_the_transactions_before_it(lab: Any) -> None:
+    log = lab.open({"index.interval.bytes": 0})
+    for number in range(300):
+        write(lab, log, 1, 2 * number)
+        end(lab, log, 1, CONTROL_ABORT)
+    index = log.active_segment.txn_index
+    assert [txn.first_offset for txn in index.collect(890, 893)[0]] == [888, 891]
+    assert bytecodes(lambda: index.collect(890, 893)) == bytecodes(lambda: index.collect(2, 5))
