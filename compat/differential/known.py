@@ -500,6 +500,33 @@ KNOWN: Sequence[Known] = (
         "afterwards.",
         test="tests/server/quotas/test_quotas_of_a_node.py",
     ),
+    Known(
+        42,
+        "Very large regular expressions",
+        "In klamm a regular expression can have 100,000 elements with its repetitions written out, and 200 nested "
+        "groups. Larger ones get INVALID_REGULAR_EXPRESSION. Kafka has no limit but its memory and stack.",
+        test="tests/coordinators/consumer/test_patterns.py",
+    ),
+    Known(
+        43,
+        "Dead letters of a large compressed batch",
+        "Kafka omits the copies of all records of a compressed batch that exceeds the limit of the dead-letter topic "
+        "after decompression. klamm copies each record that fits the topic, unless the batch also exceeds 16 MB.",
+        test="tests/server/shares/test_dead_letters.py",
+    ),
+    Known(
+        44,
+        "Which records a share fetch gets first",
+        "klamm begins with the partition that has waited longest, Kafka rotates by the epoch of the session. After "
+        "DeleteRecords Kafka delivers the deleted part of a batch; klamm delivers no record below the log start.",
+        test="tests/server/shares/test_share_reads.py",
+    ),
+    Known(
+        45,
+        "Two assignors that equally many members prefer",
+        "Kafka then raises the epoch of a consumer group with every heartbeat. klamm keeps it.",
+        test="tests/coordinators/consumer/test_consumer_groups.py",
+    ),
 )
 
 

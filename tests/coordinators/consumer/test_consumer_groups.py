@@ -174,6 +174,14 @@ async def test_the_assignor_that_most_members_prefer(lab: ConsumerLab) -> None:
     assert lab.described().assignor_name == "range"
 
 
+async def test_a_tie_between_assignors_does_not_raise_the_epoch(lab: ConsumerLab) -> None:
+    members = [lab.consumer(name, server_assignor=name).join() for name in ("range", "uniform")]
+    epoch = lab.described().group_epoch
+    for member in members * 2:
+        member.beat()
+    assert lab.described().group_epoch == epoch
+
+
 async def test_the_size_of_a_group() -> None:
     lab = ConsumerLab(SETTINGS._replace(consumer=ConsumerSettings(max_size=1)), t=1)
     member = lab.consumer("a").join()
