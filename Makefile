@@ -6,13 +6,19 @@ BIN := $(VENV)/bin
 STAMP := $(VENV)/.dev-installed
 IS_NEW_ENOUGH := "import sys; sys.exit(sys.version_info < (3, 11))"
 
-.PHONY: run test check lint types contracts wheel image compat bench clean
+SOAK := soak-tests soak-seeds soak-mutants soak-compat soak-kills soak-image
+
+.PHONY: run test check lint types contracts wheel image compat bench clean soak $(SOAK)
+
+# The tests start hundreds of processes. Without stored bytecode, each compiles klamm again.
+unexport PYTHONDONTWRITEBYTECODE
 
 NATIVE := hatch_build.py klamm/kproto/_record_walk.c
 
-# An environment of an older or missing Python is created again.
+# An environment of an older or missing Python is created again, if make has set it up.
 ifneq ($(shell $(BIN)/python -c $(IS_NEW_ENOUGH) 2>/dev/null && echo yes),yes)
-$(shell rm -rf $(VENV))
+$(shell [ ! -e $(VENV)/.installed ] || rm -rf $(VENV))
+$(if $(wildcard $(VENV)),$(error $(VENV) has no Python 3.11 or newer, and make has not set it up: remove or rename it))
 endif
 
 $(VENV)/bin/python:
@@ -31,7 +37,7 @@ run: $(VENV)/.installed ## a broker on 127.0.0.1:9092 with its data in ./data
 	$(BIN)/klamm start --data-dir data --port 9092
 
 test: $(STAMP) ## the tests that need only Python
-	$(BIN)/python -m pytest -n 2
+	$(BIN)/python -m pytest -n 3
 
 check: lint types contracts test ## all checks that need only Python
 
@@ -55,6 +61,34 @@ image: ## build the container image klamm:8.3.0 and try it; needs Docker or podm
 compat: $(STAMP) ## tests with real clients and real Kafka; needs Java 17, Maven, Go and Node
 	$(BIN)/python -m pytest compat -n 2 --dist loadfile -p no:cacheprovider
 	$(BIN)/python -m compat.kafka_python.integration --target klamm
+
+soak: $(SOAK) ## all that is too long for CI, or depends on chance or on the machine; CONTRIBUTING.md lists the parts
+
+soak-tests: $(STAMP)
+	$(BIN)/python -m pytest --soak -m soak
+
+SEED ?= $(shell date +%s)
+soak-seeds: $(STAMP)
+	$(BIN)/python -m pytest -n 2 -m hypothesis --hypothesis-profile random
+	$(BIN)/python -m tests.sim.log --rounds 3000 --seed $(SEED)
+	for name in raft replication; do $(BIN)/python -m tests.sim.$$name --seeds 2000 --from $(SEED) || exit; done
+	for name in nodes transactions groups shares registrations; do \
+		$(BIN)/python -m tests.sim.$$name --seeds 50 --from $(SEED) || exit; done
+	$(BIN)/python -m compat.differential.sequences --count 100 --seed $(SEED)
+
+soak-mutants: $(STAMP)
+	for subject in transactions shares acls log; do $(BIN)/python -m tests.mutants $$subject || exit; done
+
+soak-compat: $(STAMP)
+	$(BIN)/python -m pytest compat --soak -n 3 --dist loadfile -p no:cacheprovider --ignore compat/image
+	$(BIN)/python -m pytest compat/proxy -p no:cacheprovider --target kafka
+
+soak-kills: $(STAMP)
+	$(BIN)/python -m compat.kill_loop --target klamm --rounds 20
+	$(BIN)/python -m compat.transaction_kills --rounds 20
+
+soak-image: $(STAMP)
+	.ci/image
 
 bench: $(STAMP) ## a short comparison with Kafka, with a plot in .cache/bench.svg; needs Java 17, Maven and Go
 	mkdir -p .cache
