@@ -26,6 +26,7 @@ QUICK = [name for name in all_cases() if name not in SPECIAL and not any(fnmatch
 PARTS = 2
 
 
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("part", range(PARTS))
 def test_responses_are_those_of_kafka(part):
     """A test is many cases, so that they share a broker and run in the same order with any number of workers."""
