@@ -115,7 +115,8 @@ def test_markers_in_other_forms():
 
 def test_a_snapshot_replaces_all_that_was_known_of_producers():
     state = ProducerState()
-    state.append(1, 0, 0, 20, 20, 0, True)
+    state.append(1, 0, 0, 5, 5, 0, False)
+    state.append(1, 0, 1, 20, 20, 0, True)
     state.append_marker(1, 0, 0, 21, 0, False)
     state.append(2, 0, 0, 22, 22, 0, True)
     state.load([], 10)
