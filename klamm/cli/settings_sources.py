@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from klamm.server.config.broker_config import parse_overrides
-from klamm.server.config.environment import settings_from
+from klamm.server.config.environment import settings_from, with_file_contents
 from klamm.server.config.properties import PropertiesError, Property, decode, escape_value, parse_properties
 from klamm.server.config.values import ConfigError
 
@@ -37,6 +37,7 @@ def read_properties(path: str) -> list[Property]:
 def read_sources(config_file: str | None, environ: Mapping[str, str], override: Sequence[str]) -> Sources:
     """Read all settings of a command line. Raises ConfigError, OSError."""
     properties = read_properties(config_file) if config_file else []
+    environ = with_file_contents(environ)
     overrides = parse_overrides(override)
     texts = {p.name: p.value for p in properties}
     texts |= {variable.name: variable.value for variable in settings_from(environ)}

@@ -40,9 +40,19 @@ def parse_credential(text: str, new_salt: Callable[[], bytes]) -> UserScramCrede
         salted = b64decode(parts["saltedpassword"], validate=True)
     else:
         raise ValueError("a SCRAM credential needs a password, or a saltedpassword with its salt")
+    return _record(mechanism, parts["name"], salted, salt, iterations)
+
+
+def credential_of(mechanism_name: str, user: str, password: str, salt: bytes) -> UserScramCredentialRecord:
+    """The record of a user's password."""
+    mechanism = MECHANISMS[mechanism_name]
+    return _record(mechanism, user, salted_password(mechanism, password, salt, ITERATIONS_MIN), salt, ITERATIONS_MIN)
+
+
+def _record(mechanism: int, user: str, salted: bytes, salt: bytes, iterations: int) -> UserScramCredentialRecord:
     stored_key, server_key = keys_of(mechanism, salted)
     return UserScramCredentialRecord(
-        name=parts["name"],
+        name=user,
         mechanism=mechanism,
         salt=salt,
         stored_key=stored_key,

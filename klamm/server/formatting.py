@@ -8,10 +8,13 @@ from typing import TYPE_CHECKING, NamedTuple
 from klamm.kproto.uuids import uuid_bytes
 from klamm.log.io_thread import InlineIo
 from klamm.log.log_dirs import LogDirs
+from klamm.log.meta_properties import FILE as META_PROPERTIES
 from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
+from klamm.metadata.scram_arguments import credential_of
 from klamm.metadata.storage_format import FormatOptions, Storage, open_storage
 from klamm.seams import Entropy, StoppedClock, SystemEntropy
 from klamm.server.config.addresses import parse_address
+from klamm.server.config.node_settings import is_standalone
 from klamm.server.config.profiles import CONTROLLER
 
 if TYPE_CHECKING:
@@ -42,12 +45,13 @@ def format_directories(
 
     Raises LogDirError, StorageError, InvalidMetaProperties, OSError.
     """
-    io = InlineIo()
+    io, entropy = InlineIo(), entropy or SystemEntropy()
+    users = [credential_of(*user, password, entropy.uuid()) for user, password in config.scram_users.items()]
     log_dirs = LogDirs(
         config.log_dirs,
         disk=disk,
         clock=StoppedClock(),
-        entropy=entropy or SystemEntropy(),
+        entropy=entropy,
         writer=io,
         flusher=io,
         metadata_path=config.metadata_log_dir,
@@ -60,12 +64,22 @@ def format_directories(
         feature_levels=feature_levels or {},
         metadata_dir=config.metadata_log_dir,
         initial_voters=initial_voters or VoterSet(()),
-        more_records=more_records,
+        more_records=(*users, *more_records),
     )
     storage = open_storage(log_dirs, options)
     log_dirs.release()
     failures = [(d.path, d.reason) for d in log_dirs.directories if d.failure is not None]
     return Formatted(storage, failures)
+
+
+def format_new_node(config: BrokerConfig, disk: Disk) -> None:
+    """Format as the first start of a node does, with the SCRAM users of its settings, unless it has data.
+
+    Users are only made here, so a restart brings back no deleted user and no old password. Raises as
+    `format_directories`.
+    """
+    if not any(disk.exists(f"{path}/{META_PROPERTIES}") for path in (*config.log_dirs, config.metadata_log_dir)):
+        format_directories(config, disk, cluster_id=config.cluster_id, is_standalone=is_standalone(config))
 
 
 def parse_initial_controllers(text: str, listener_name: str = CONTROLLER) -> VoterSet:

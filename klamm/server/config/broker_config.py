@@ -54,6 +54,8 @@ class BrokerConfig:
         self._keys = definitions(BROKER)
         self.cluster_id = cluster_id
         """The cluster id for formatting, from CLUSTER_ID; None if it is not set."""
+        self.scram_users: Mapping[tuple[str, str], str] = {}
+        """(mechanism, user) -> password, for formatting, from the variables of Bitnami's image."""
         for key in self._keys.values():
             if key.default is REQUIRED and key.name not in self._settings:
                 raise ConfigError(key.name, None, "a value, as there is no default")
@@ -91,11 +93,14 @@ class BrokerConfig:
             loading.add(variable.name, variable.value, Origin(ENVIRONMENT, variable.variable))
         for name, text in overrides.items():
             loading.add(name, text, Origin(OVERRIDE, "command line"))
+        scram_users = loading.add_image_variables(environ)
         refuse_unserved(loading.settings)
         loading.complete(host, port)
         if exists is not None:
             loading.keep_split_directories(exists)
-        return cls(loading.settings, loading.warnings, environment.cluster_id_from(environ))
+        config = cls(loading.settings, loading.warnings, environment.cluster_id_from(environ))
+        config.scram_users = scram_users
+        return config
 
     def get(self, name: str, listener: str = "") -> Value | None:
         """The value, None if it is not set and has no default. With `listener`, the value for that listener."""
@@ -270,6 +275,17 @@ class _Loading:
             self._add_unknown(name, text, origin)
         else:
             self.settings[name] = Setting(name, text, _parse(key, name, text, origin), origin)
+
+    def add_image_variables(self, environ: Mapping[str, str]) -> Mapping[tuple[str, str], str]:
+        """Add the stores and login modules that the images' variables stand for. Returns their SCRAM users."""
+        image = environment.image_settings(environ, self._texts())
+        if image is None:
+            return {}
+        for variable, name, text in image.added:
+            if name not in self.settings or self.settings[name].origin.layer != OVERRIDE:
+                self.add(name, text, Origin(ENVIRONMENT, variable))
+        self.warnings += image.warnings
+        return image.scram_users
 
     def complete(self, host: str | None, port: int | None) -> None:
         """Add the settings of a single-node cluster if there is no other, and apply `host` and `port`."""

@@ -2,7 +2,7 @@
 
 `KAFKA_NUM_PARTITIONS` sets `num.partitions`: without the prefix and in lower case, `_` becomes a dot, `__` an
 underscore and `___` a dash. The images write a properties file, so escapes in values are resolved. The prefix of
-Bitnami's image is `KAFKA_CFG_`. Empty variables are ignored: compose files and CI jobs often define them.
+Bitnami's image is `KAFKA_CFG_`. Most empty variables are ignored: compose files and CI jobs often define them.
 KAFKA_LOG4J_ROOT_LOGLEVEL sets the level of the log. Of KAFKA_OPTS, the option for the JAAS file counts.
 """
 
@@ -10,10 +10,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from klamm.server.config.properties import PropertiesError, unescape_value
+from klamm.server.config.definitions import broker_key, listener_base_name
+from klamm.server.config.properties import PropertiesError, decode, unescape_value
 from klamm.server.config.values import ConfigError
+
+if TYPE_CHECKING:
+    from klamm.server.config.image_variables import ImageSettings
 
 PREFIX: Final = "KAFKA_"
 BITNAMI_PREFIX: Final = "KAFKA_CFG_"
@@ -37,6 +41,27 @@ IMAGE_ONLY: Final = frozenset(
         "KAFKA_ENABLE_KRAFT",
         "KAFKA_KRAFT_CLUSTER_ID",
     }
+)
+
+# Variable of the images of Apache and Confluent -> the setting that gets the path or the content of its file.
+STORE_VARIABLES: Final = {
+    "KAFKA_SSL_KEYSTORE_FILENAME": "ssl.keystore.location",
+    "KAFKA_SSL_KEYSTORE_CREDENTIALS": "ssl.keystore.password",
+    "KAFKA_SSL_KEY_CREDENTIALS": "ssl.key.password",
+    "KAFKA_SSL_TRUSTSTORE_FILENAME": "ssl.truststore.location",
+    "KAFKA_SSL_TRUSTSTORE_CREDENTIALS": "ssl.truststore.password",
+}
+LISTENER_CLIENT_AUTH: Final = r"KAFKA_TLS_(.+)_CLIENT_AUTH"
+# Variables of Bitnami's image for certificates and users.
+_BITNAMI: Final = (
+    r"KAFKA_(CLIENT_(USERS|PASSWORDS|LISTENER|LISTENER_NAME|SASL_MECHANISM)|(INTER_BROKER|CONTROLLER|BROKER)_"
+    r"(USER|PASSWORD)|CERTIFICATE_PASSWORD|MOUNTED_CONF_DIR|TLS_(TYPE|TRUSTSTORE_FILE|(.+_)?CLIENT_AUTH))"
+)
+# Bitnami's image also reads these from the file that NAME_FILE names.
+_FROM_FILES: Final = rf"({_BITNAMI}|KAFKA_(OPTS|(KRAFT_)?CLUSTER_ID|CFG_SASL_ENABLED_MECHANISMS))_FILE"
+# For these settings, the empty text means something else than the default.
+_EMPTY_IS_A_VALUE: Final = frozenset(
+    {"ssl.endpoint.identification.algorithm", "ssl.cipher.suites", "super.users", "log.cleanup.policy"}
 )
 
 
@@ -70,15 +95,21 @@ def setting_name(variable: str) -> str:
     """The name of the setting, e.g. listener.name.sasl_ssl.x for KAFKA_LISTENER_NAME_SASL__SSL_X."""
     # The replacements of the image's KafkaDockerWrapper, in its order.
     lowered = variable.removeprefix(BITNAMI_PREFIX).removeprefix(PREFIX).lower()
-    return lowered.replace("_", ".").replace("...", "-").replace("..", "_")
+    name = lowered.replace("_", ".").replace("...", "-").replace("..", "_")
+    if variable.startswith(BITNAMI_PREFIX):
+        # Bitnami's image keeps the underscore of the listeners SASL_SSL and SASL_PLAINTEXT.
+        kept = re.sub(r"^(listener\.name\.[^.]*sasl)\.(ssl|plaintext)\.", r"\1_\2.", name)
+        if kept != name and broker_key(kept) is not None:
+            return kept
+    return name
 
 
 def settings_from(environ: Mapping[str, str]) -> list[Variable]:
-    """The settings in `environ`, ordered by variable, without empty variables and those of start scripts.
+    """The settings in `environ`, ordered by variable, without those of start scripts and most empty ones.
 
     `KAFKA_X` has precedence over `KAFKA_CFG_X`. Raises ConfigError for an invalid escape in a value.
     """
-    names = [name for name in environ if name.startswith(PREFIX) and name not in IMAGE_ONLY and environ[name].strip()]
+    names = [name for name in environ if name.startswith(PREFIX) and _is_setting(name, environ[name])]
     names.sort(key=lambda name: (not name.startswith(BITNAMI_PREFIX), name))
     jaas_file = _JAAS_OPTION.search(environ.get("KAFKA_OPTS", ""))
     options = [] if jaas_file is None else [Variable("KAFKA_OPTS", JAAS_FILE, jaas_file[1] or jaas_file[2])]
@@ -89,6 +120,13 @@ def settings_from(environ: Mapping[str, str]) -> list[Variable]:
     ]
 
 
+def _is_setting(variable: str, text: str) -> bool:
+    if variable in IMAGE_ONLY or variable in STORE_VARIABLES or re.fullmatch(_BITNAMI, variable):
+        return False
+    name = setting_name(variable)
+    return bool(text.strip()) or (listener_base_name(name) or name) in _EMPTY_IS_A_VALUE
+
+
 def _value(variable: str, text: str) -> str:
     if variable.endswith("_LISTENERS"):
         # testcontainers for .NET ends the list with a comma, which Kafka accepts before 4.0.
@@ -96,7 +134,51 @@ def _value(variable: str, text: str) -> str:
     try:
         return unescape_value(text)
     except PropertiesError:
-        raise ConfigError(variable, text, "four hexadecimal digits after \\u, or \\\\ for a backslash") from None
+        raise ConfigError(variable, None, "four hexadecimal digits after \\u, or \\\\ for a backslash") from None
+
+
+def image_settings(environ: Mapping[str, str], given: Mapping[str, str]) -> ImageSettings | None:
+    """What the images' variables for stores and users add to the settings `given`. None without such variables.
+
+    Reads the files that they name. Raises ConfigError.
+    """
+    names = [name for name in environ if name.startswith(PREFIX) and environ[name].strip()]
+    is_bitnami = any(name.startswith(BITNAMI_PREFIX) or re.fullmatch(_BITNAMI, name) for name in names)
+    if not is_bitnami and STORE_VARIABLES.keys().isdisjoint(names):
+        return None
+    from klamm.server.config.bitnami import add_bitnami
+    from klamm.server.config.image_variables import ImageSettings, add_stores
+
+    image = ImageSettings(environ, given)
+    add_stores(image)
+    if is_bitnami:
+        add_bitnami(image)
+    return image
+
+
+def with_file_contents(environ: Mapping[str, str]) -> dict[str, str]:
+    """`environ` with NAME in place of each of Bitnami's variables NAME_FILE. Raises ConfigError.
+
+    The image goes on without a file that it cannot read, and so with its published password. klamm does not.
+    """
+    result = dict(environ)
+    for name, path in environ.items():
+        if name.startswith(PREFIX) and name.endswith("_FILE") and path.strip() and re.fullmatch(_FROM_FILES, name):
+            del result[name]
+            text = result[name.removesuffix("_FILE")] = file_content(name, path.strip())
+            if not text.strip() and "PASSWORD" in name and "CERTIFICATE" not in name:
+                raise ConfigError(name, path, "a file with a password, not an empty one")
+    return result
+
+
+def file_content(variable: str, path: str) -> str:
+    """The text of the file that a variable names, without its last line end. Raises ConfigError."""
+    from klamm.log.disk import RealDisk
+
+    try:
+        return decode(RealDisk().read(path)).rstrip("\r\n")
+    except OSError as error:
+        raise ConfigError(variable, path, f"a readable file: {error.strerror}") from None
 
 
 def cluster_id_from(environ: Mapping[str, str]) -> str | None:

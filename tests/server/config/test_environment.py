@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.environment import Variable, cluster_id_from, log_level_from, setting_name, settings_from
+from klamm.server.config.properties import Property
 from klamm.server.config.values import ConfigError
 
 
@@ -14,6 +16,8 @@ from klamm.server.config.values import ConfigError
         ("KAFKA_NUM_PARTITIONS", "num.partitions"),
         ("KAFKA_LISTENER_NAME_SASL__SSL_PLAIN_SASL_JAAS_CONFIG", "listener.name.sasl_ssl.plain.sasl.jaas.config"),
         ("KAFKA_LISTENER_NAME_X_SCRAM___SHA___256_SASL_JAAS_CONFIG", "listener.name.x.scram-sha-256.sasl.jaas.config"),
+        ("KAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH", "listener.name.sasl_ssl.ssl.client.auth"),
+        ("KAFKA_CFG_LISTENER_NAME_SASL_SSL_CLIENT_AUTH", "listener.name.sasl.ssl.client.auth"),
         ("KAFKA_A____B", "a-.b"),
         ("KAFKA_KAFKA_METRICS_REPORTERS", "kafka.metrics.reporters"),
     ],
@@ -43,8 +47,21 @@ def test_bitnamis_names() -> None:
     assert cluster_id_from({"KAFKA_KRAFT_CLUSTER_ID": "abc"}) == "abc"
 
 
-def test_an_empty_variable_sets_nothing() -> None:
-    assert settings_from({"KAFKA_NUM_PARTITIONS": "", "KAFKA_LISTENERS": "  "}) == []
+def test_most_empty_variables_set_nothing() -> None:
+    names = "NUM_PARTITIONS LISTENERS BROKER_RACK AUTHORIZER_CLASS_NAME SSL_CLIENT_AUTH SSL_KEYSTORE_LOCATION"
+    assert settings_from({f"KAFKA_{name}": blank for name in names.split() for blank in ("", " ")}) == []
+
+
+@pytest.mark.parametrize("prefix", ["KAFKA_", "KAFKA_CFG_", "KAFKA_LISTENER_NAME_INNER_"])
+@pytest.mark.parametrize("blank", ["", " "])
+def test_an_empty_variable_turns_off_the_check_of_host_names(prefix: str, blank: str) -> None:
+    config = BrokerConfig.load(environ={f"{prefix}SSL_ENDPOINT_IDENTIFICATION_ALGORITHM": blank})
+    assert config.get("ssl.endpoint.identification.algorithm", "INNER") == ""
+
+
+def test_an_empty_variable_removes_the_super_users_of_the_file() -> None:
+    config = BrokerConfig.load(properties=[Property("super.users", "User:a", 1)], environ={"KAFKA_SUPER_USERS": ""})
+    assert config.static["super.users"] == ""
 
 
 def test_values_are_those_of_a_properties_file() -> None:
@@ -53,8 +70,9 @@ def test_values_are_those_of_a_properties_file() -> None:
 
 
 def test_an_invalid_escape_names_the_variable() -> None:
-    with pytest.raises(ConfigError, match=r"KAFKA_BROKER_RACK.*hexadecimal"):
-        settings_from({"KAFKA_BROKER_RACK": "C:\\users"})
+    with pytest.raises(ConfigError, match=r"KAFKA_SSL_KEY_PASSWORD.*hexadecimal") as caught:
+        settings_from({"KAFKA_SSL_KEY_PASSWORD": "secret\\user"})
+    assert "secret" not in str(caught.value)
 
 
 def test_cluster_id() -> None:

@@ -1,0 +1,255 @@
+"""The variables of Bitnami's image for certificates and users, with its defaults.
+
+They fill in what the settings leave open. So a node that has its own key store and login modules gets neither
+Bitnami's demand for certificates nor its published password.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from typing import Final
+
+from klamm.metadata.scram_keys import MECHANISMS as SCRAM
+from klamm.server.config.environment import JAAS_FILE, LISTENER_CLIENT_AUTH, file_content
+from klamm.server.config.image_variables import CLIENT_AUTH, CLIENT_AUTH_LEVELS, ImageSettings
+from klamm.server.config.listeners import CONTROLLER_NAMES, PROTECTED
+from klamm.server.config.values import ConfigError
+
+CONFIG_DIR: Final = "/opt/bitnami/kafka/config"
+MOUNTED_DIR: Final = "/bitnami/kafka/config"
+"""The image copies its files to the other one."""
+
+_DEFAULT: Final = "default of Bitnami's image"
+_DEFAULT_PASSWORD: Final = "bitnami"
+_USERS, _PASSWORDS = "KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS"
+_TYPE, _TRUST_STORE = "KAFKA_TLS_TYPE", "KAFKA_TLS_TRUSTSTORE_FILE"
+_STORE_PASSWORD, _CLIENT_AUTH = "KAFKA_CERTIFICATE_PASSWORD", "KAFKA_TLS_CLIENT_AUTH"
+_OLD_NAMES: Final = {
+    _USERS: "KAFKA_BROKER_USER",
+    _PASSWORDS: "KAFKA_BROKER_PASSWORD",
+    "KAFKA_CLIENT_LISTENER_NAME": "KAFKA_CLIENT_LISTENER",
+}
+_MECHANISMS: Final = "sasl.enabled.mechanisms"
+_MODULES: Final = {
+    "PLAIN": "org.apache.kafka.common.security.plain.PlainLoginModule",
+    **dict.fromkeys(SCRAM, "org.apache.kafka.common.security.scram.ScramLoginModule"),
+}
+# Kind of connection between nodes -> the default user, and the setting with the mechanism.
+_NODE_LOGINS: Final = {
+    "INTER_BROKER": ("user", "sasl.mechanism.inter.broker.protocol"),
+    "CONTROLLER": ("controller_user", "sasl.mechanism.controller.protocol"),
+}
+_KEY_STORE: Final = ("ssl.keystore.location", "ssl.keystore.key")
+_TRUSTED: Final = ("ssl.truststore.location", "ssl.truststore.certificates")
+
+
+def add_bitnami(image: ImageSettings) -> None:
+    """Raises ConfigError, without passwords."""
+    protocols = set(image.listeners.values())
+    if image.variable("ALLOW_PLAINTEXT_LISTENER").lower() in ("no", "false", "0") and not protocols & PROTECTED:
+        raise ConfigError("ALLOW_PLAINTEXT_LISTENER", None, "yes, as no listener has TLS or SASL")
+    if image.has_tls:
+        _add_stores(image)
+        _add_client_auth(image, _CLIENT_AUTH, CLIENT_AUTH)
+    else:
+        for variable in (_TYPE, _TRUST_STORE, _STORE_PASSWORD, _CLIENT_AUTH):
+            image.ignore(variable, "no listener has TLS")
+    for variable in image.variables():
+        if found := re.fullmatch(LISTENER_CLIENT_AUTH, variable):
+            _add_client_auth_of_listener(image, variable, found[1])
+    if any(protocol.startswith("SASL_") for protocol in protocols):
+        _add_logins(image)
+    else:
+        image.ignore(_USERS, "no listener has SASL")
+
+
+def mounted_dir(image: ImageSettings) -> str:
+    return image.variable("KAFKA_MOUNTED_CONF_DIR") or MOUNTED_DIR
+
+
+def _find(image: ImageSettings, name: str) -> str | None:
+    """The path of a file in one of the image's two directories for settings."""
+    return next(filter(os.path.isfile, (f"{mounted_dir(image)}/{name}", f"{CONFIG_DIR}/{name}")), None)
+
+
+def _value(image: ImageSettings, variable: str) -> str:
+    """The value of a variable, which may have an older name."""
+    return image.variable(_OLD_NAMES.get(variable, variable)) or image.variable(variable)
+
+
+# -- TLS --
+
+
+def _add_stores(image: ImageSettings) -> None:
+    kind = image.variable(_TYPE).upper() or "JKS"
+    if kind not in ("JKS", "PEM"):
+        raise ConfigError(_TYPE, image.variable(_TYPE), "JKS or PEM")
+    key_name, trust_name = (f"certs/kafka.{store}.{kind.lower()}" for store in ("keystore", "truststore"))
+    key_store, trust_store = _find(image, key_name), image.variable(_TRUST_STORE) or _find(image, trust_name)
+    if not image.has(*_KEY_STORE) or (key_store and trust_store):
+        if not image.variable(_CLIENT_AUTH):
+            image.add_default(_DEFAULT, CLIENT_AUTH, "required")
+        if not any(name in image.texts for name in _KEY_STORE):
+            _add_key_store(image, kind, _required(image, key_name))
+        if not trust_store and not image.has(*_TRUSTED):
+            _required(image, trust_name)
+    if any(name in image.texts for name in _TRUSTED):
+        if image.texts.get(_TRUSTED[0]) != trust_store:
+            image.ignore(_TRUST_STORE, "a setting names the trust store")
+    elif trust_store:
+        image.add(_TRUST_STORE if image.variable(_TRUST_STORE) else _DEFAULT, _TRUSTED[0], trust_store)
+    if image.variable(_TYPE):
+        image.add_default(_TYPE, "ssl.keystore.type", kind)
+        image.add_default(_TYPE, "ssl.truststore.type", kind)
+    if password := image.variable(_STORE_PASSWORD):
+        # Stores in PEM have no password.
+        for part in ("key", "keystore", "truststore") if kind == "JKS" else ("key",):
+            image.add_default(_STORE_PASSWORD, f"ssl.{part}.password", password)
+
+
+def _add_key_store(image: ImageSettings, kind: str, path: str) -> None:
+    if kind == "JKS":
+        image.add(_DEFAULT, "ssl.keystore.location", path)
+        return
+    image.add(path, "ssl.keystore.certificate.chain", file_content(_TYPE, path))
+    key_path = _required(image, "certs/kafka.keystore.key")
+    image.add(key_path, "ssl.keystore.key", file_content(_TYPE, key_path))
+
+
+def _required(image: ImageSettings, name: str) -> str:
+    path = _find(image, name)
+    if path is None:
+        places = f"{CONFIG_DIR}/{name} or {mounted_dir(image)}/{name}"
+        raise ConfigError(_TYPE, None, f"the file {places}, as a listener has TLS")
+    return path
+
+
+def _add_client_auth(image: ImageSettings, variable: str, name: str) -> None:
+    """Of a variable and a setting that differ, the stricter one applies: releases of the image differ in this."""
+    level, given = image.variable(variable).lower(), image.texts.get(name, "none").strip().lower()
+    if not level:
+        return
+    if level not in CLIENT_AUTH_LEVELS:
+        raise ConfigError(variable, image.variable(variable), f"one of {', '.join(CLIENT_AUTH_LEVELS)}")
+    if name in image.texts and given != level:
+        image.warnings.append(f"{variable} is {level}, but {name} is {given}: the stricter one applies")
+    if given in CLIENT_AUTH_LEVELS:
+        image.add(variable, name, max(level, given, key=CLIENT_AUTH_LEVELS.index))
+
+
+def _add_client_auth_of_listener(image: ImageSettings, variable: str, listener: str) -> None:
+    if image.known_listeners.get(listener, "").endswith("SSL"):
+        _add_client_auth(image, variable, f"listener.name.{listener.lower()}.{CLIENT_AUTH}")
+    elif listener in image.known_listeners or not image.has_tls or image.variable(variable).lower() == "none":
+        image.ignore(variable, f"no listener {listener} has TLS")
+    else:
+        raise ConfigError(variable, None, f"the name of a listener in it: {', '.join(image.known_listeners)}")
+
+
+# -- SASL --
+
+
+def _add_logins(image: ImageSettings) -> None:
+    if not image.has("sasl.kerberos.service.name", "gssapi.sasl.jaas.config"):  # Kafka's default is GSSAPI
+        image.add_default(_DEFAULT, _MECHANISMS, ",".join(_MODULES))
+    jaas_file = _find(image, "kafka_jaas.conf")
+    if jaas_file is not None:
+        image.add_default(jaas_file, JAAS_FILE, jaas_file)
+    has_users = bool(_value(image, _USERS) or _value(image, _PASSWORDS))
+    uses_file = jaas_file is not None or (JAAS_FILE in image.texts and not has_users)
+    between_brokers = image.texts.get("inter.broker.listener.name") or image.texts.get(
+        "security.inter.broker.protocol", "INTERNAL"
+    )
+    kinds = dict.fromkeys(map(str.upper, image.entries(CONTROLLER_NAMES)), "CONTROLLER")
+    kinds[between_brokers.strip().upper()] = "INTER_BROKER"
+    for listener, protocol in image.listeners.items():
+        if protocol.startswith("SASL_"):
+            _add_listener(image, listener, kinds.get(listener), has_users, uses_file)
+
+
+def _add_listener(image: ImageSettings, listener: str, kind: str | None, has_users: bool, uses_file: bool) -> None:
+    """The login modules and SCRAM users of a listener. `kind`: a key of `_NODE_LOGINS`, None if it is for clients."""
+    prefix = f"listener.name.{listener.lower()}."
+    own = image.texts.get(_NODE_LOGINS[kind][1], "").strip() if kind else ""
+    if (
+        kind == "CONTROLLER"
+        and own in _MODULES
+        and not uses_file
+        and not image.has(f"{prefix}{own.lower()}.sasl.jaas.config")
+    ):
+        image.add_default(_DEFAULT, prefix + _MECHANISMS, own)
+    for mechanism in image.entries(prefix + _MECHANISMS) or image.entries(_MECHANISMS):
+        if mechanism not in _MODULES:
+            continue
+        name = f"{prefix}{mechanism.lower()}.sasl.jaas.config"
+        is_open = name not in image.texts and not uses_file
+        # A dedicated controller can be the one that writes the first records, so it has the users of clients, too.
+        is_for_clients = kind != "CONTROLLER" or mechanism in SCRAM
+        users = _client_users(image) if is_for_clients and (is_open or has_users) else {}
+        login: dict[str, str] = {}
+        if kind and (is_open or image.variable(f"KAFKA_{kind}_PASSWORD")):
+            login = _node_login(image, kind)
+            if mechanism in (own, "PLAIN"):
+                users[login["username"]] = login["password"]
+        if mechanism in SCRAM:
+            image.scram_users |= {(mechanism, user): password for user, password in users.items()}
+        elif not is_open and has_users and is_for_clients:
+            image.ignore(_USERS, f"for PLAIN on {listener}, a login module is set")
+        if is_open:
+            options = login | {f"user_{user}": word for user, word in users.items() if mechanism not in SCRAM}
+            image.add(_USERS, name, _login_module(mechanism, options))
+
+
+def _client_users(image: ImageSettings) -> dict[str, str]:
+    """User -> password."""
+    users = re.findall(r"[^,;\s]+", _value(image, _USERS) or "user")
+    passwords = re.findall(r"[^,;\s]+", _password(image, _PASSWORDS))
+    if len(users) != len(passwords) or not users:
+        expected = f"a password for each of the {len(users)} users in {_USERS}, not {len(passwords)}"
+        raise ConfigError(_PASSWORDS, None, f"{expected}; commas, semicolons and spaces separate them")
+    return dict(zip(users, passwords, strict=True))
+
+
+def _node_login(image: ImageSettings, kind: str) -> dict[str, str]:
+    """The options with which a node connects to others."""
+    user, variable = image.variable(f"KAFKA_{kind}_USER") or _NODE_LOGINS[kind][0], f"KAFKA_{kind}_PASSWORD"
+    # The published password must not replace one that the same user has as a client.
+    known = _client_users(image) if _value(image, _PASSWORDS) and not image.variable(variable) else {}
+    return {"username": user, "password": known.get(user) or _password(image, variable)}
+
+
+def _password(image: ImageSettings, variable: str) -> str:
+    warning = f"{variable} is not set: the published password of Bitnami's image is used"
+    if not _value(image, variable) and warning not in image.warnings:
+        image.warnings.append(warning)
+    return _value(image, variable) or _DEFAULT_PASSWORD
+
+
+def _login_module(mechanism: str, options: dict[str, str]) -> str:
+    def quoted(text: str) -> str:
+        return '"{}"'.format(text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n").replace("\r", "\\r"))
+
+    pairs = (f"{name if name.isidentifier() else quoted(name)}={quoted(value)}" for name, value in options.items())
+    return " ".join([_MODULES[mechanism], "required", *pairs]) + ";"
+
+
+# -- clients --
+
+
+def client_settings(image: ImageSettings) -> dict[str, str]:
+    """Those of the image's producer.properties and consumer.properties, after `add_bitnami`. Raises ConfigError."""
+    stores = ("ssl.keystore.", "ssl.truststore.", "ssl.key.password")
+    settings = {name: text for name, text in image.texts.items() if name.startswith(stores)}
+    listener = _value(image, "KAFKA_CLIENT_LISTENER_NAME").upper() or "CLIENT"
+    protocol = image.listeners.get(listener, "")
+    if protocol in PROTECTED:
+        settings["security.protocol"] = protocol
+    enabled = image.entries(f"listener.name.{listener.lower()}.{_MECHANISMS}") or image.entries(_MECHANISMS)
+    strongest = next((name for name in reversed(_MODULES) if name in enabled), "")
+    mechanism = image.variable("KAFKA_CLIENT_SASL_MECHANISM") or strongest
+    if protocol.startswith("SASL_") and mechanism in _MODULES:
+        user, password = next(iter(_client_users(image).items()))
+        settings["sasl.mechanism"] = mechanism
+        settings["sasl.jaas.config"] = _login_module(mechanism, {"username": user, "password": password})
+    return settings
