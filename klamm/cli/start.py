@@ -239,7 +239,12 @@ async def _run_node(args: argparse.Namespace, config: BrokerConfig, kept: KeptPo
     if args.stop_on_stdin_close:
         call_when_closed(STANDARD_INPUT, stop.set)
     services = OptionalServices(args, config)
-    node = Node(config, disk=MemoryDisk() if args.memory else RealDisk(), optional_services=services.new)
+    disk = MemoryDisk() if args.memory else RealDisk()
+    if config.scram_users:
+        from klamm.server.formatting import format_new_node
+
+        format_new_node(config, disk)
+    node = Node(config, disk=disk, optional_services=services.new)
     stopping: asyncio.Future[bool] = asyncio.ensure_future(stop.wait())
     if not await _start(node, stopping):
         return 0

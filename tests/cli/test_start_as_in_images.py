@@ -1,0 +1,83 @@
+"""Nodes that are configured by the variables of Bitnami's image serve its users, and no others."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from klamm.cli.client_access import access_from, authenticate
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.alter_user_scram_credentials import (
+    AlterUserScramCredentialsRequest,
+    AlterUserScramCredentialsResponse,
+)
+from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
+from klamm.presets.certificates import certificates
+from klamm.sasl_login import SaslLogin
+from klamm.wire_client import WireClient
+from tests.cli.test_start_command import started
+
+USERS = {
+    "KAFKA_CFG_LISTENERS": "SASL_PLAINTEXT://127.0.0.1:0",
+    "KAFKA_CLIENT_USERS": "one,two",
+    "KAFKA_CLIENT_PASSWORDS": "first-word,second-word",
+}
+
+
+def is_served(address: str, mechanism: str, user: str, password: str) -> bool:
+    with WireClient(address) as client:
+        try:
+            authenticate(SaslLogin(mechanism, user, password), client)
+        except KafkaError:
+            return False
+    return True
+
+
+@pytest.mark.parametrize("storage", ["--memory", "--data-dir=data"])
+def test_users(tmp_path: Path, storage: str) -> None:
+    with started(tmp_path, storage, **USERS) as (process, ready):
+        for mechanism in ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"):
+            assert is_served(ready["bootstrap_servers"], mechanism, "two", "second-word")
+        assert not is_served(ready["bootstrap_servers"], "PLAIN", "two", "first-word")
+        assert not is_served(ready["bootstrap_servers"], "SCRAM-SHA-512", "user", "bitnami")
+        process.terminate()
+        assert "-word" not in process.stderr.read()
+    assert not [path for path in tmp_path.rglob("*") if path.is_file() and b"-word" in path.read_bytes()]
+
+
+def test_a_restart_keeps_a_deleted_user_deleted(tmp_path: Path) -> None:
+    deletion = AlterUserScramCredentialsRequest.ScramCredentialDeletion(name="one", mechanism=1)
+    request = AlterUserScramCredentialsRequest(deletions=[deletion], upsertions=[])
+    with started(tmp_path, **USERS) as (_, ready), WireClient(ready["bootstrap_servers"]) as client:
+        authenticate(SaslLogin("SCRAM-SHA-256", "one", "first-word"), client)
+        assert client.ask(request, 0, AlterUserScramCredentialsResponse).results[0].error_code == 0
+    with started(tmp_path, **USERS) as (_, ready):
+        assert not is_served(ready["bootstrap_servers"], "SCRAM-SHA-256", "one", "first-word")
+        assert is_served(ready["bootstrap_servers"], "SCRAM-SHA-256", "two", "second-word")
+
+
+def test_certificates_in_pem(tmp_path: Path) -> None:
+    files, certs = certificates(tmp_path / "made", "localhost", "client"), tmp_path / "certs"
+    certs.mkdir()
+    key, mark, chain = files.server.read_text().partition("-----BEGIN CERTIFICATE")
+    (certs / "kafka.keystore.key").write_text(key, "utf-8-sig", newline="\r\n")
+    (certs / "kafka.keystore.pem").write_text(mark + chain, "utf-8-sig", newline="\r\n")
+    shutil.copy(files.authority, certs / "kafka.truststore.pem")
+    variables = {"KAFKA_CFG_LISTENERS": "SSL://127.0.0.1:0", "KAFKA_TLS_TYPE": "PEM"}
+    trusting = {
+        "security.protocol": "SSL",
+        "ssl.truststore.type": "PEM",
+        "ssl.truststore.location": str(files.authority),
+    }
+    own = {"ssl.keystore.key": files.client_key.read_text(), "ssl.keystore.certificate.chain": files.client.read_text()}
+
+    def brokers(address: str, settings: dict[str, str]) -> int:
+        with WireClient(address, tls=access_from(settings).tls) as client:
+            return len(client.ask(MetadataRequest(topics=[]), 12, MetadataResponse).brokers)
+
+    with started(tmp_path, "--memory", KAFKA_MOUNTED_CONF_DIR=str(tmp_path), **variables) as (_, ready):
+        assert brokers(ready["bootstrap_servers"], trusting | own) == 1
+        with pytest.raises(OSError):
+            brokers(ready["bootstrap_servers"], trusting)
