@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Mapping
 from functools import partial
 from types import MappingProxyType, TracebackType
-from typing import TYPE_CHECKING, Final, Self
+from typing import TYPE_CHECKING, Final, Self, TypeVar
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -65,6 +65,7 @@ class ClusterNode:
             raise ClusterError(f"node {self.node_id} is {state}")
 
 
+_T = TypeVar("_T")
 _SETTLE_TIMEOUT_S: Final = 30.0
 _SETTLE_PARTITION_S: Final = 0.05
 """Added for each partition that a broker has to create, for busy machines."""
@@ -154,12 +155,12 @@ class Cluster:
         self.stop()
 
     async def __aenter__(self) -> Self:
-        return await asyncio.to_thread(self.start)
+        return await _in_background(self.start)
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await asyncio.to_thread(self.stop)
+        await _in_background(self.stop)
 
     def create_topic(
         self,
@@ -266,6 +267,17 @@ class Cluster:
             if time.monotonic() > deadline:
                 raise ClusterError(f"node {node.node_id} did not apply the change in time")
             time.sleep(_POLL_S)
+
+
+async def _in_background(function: Callable[[], _T]) -> _T:
+    """Call a function on a thread with asyncio, and directly with any other event loop, such as that of trio."""
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        pass
+    else:
+        return await asyncio.to_thread(function)
+    return function()
 
 
 def _security(kinds: str) -> Security:

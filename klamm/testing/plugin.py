@@ -5,13 +5,40 @@ Each pytest-xdist worker has its own clusters, on free ports. klamm is only impo
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import sys
+from collections.abc import Iterator, Sequence
+from importlib.machinery import ModuleSpec, PathFinder
 from typing import TYPE_CHECKING
 
 import pytest
 
 if TYPE_CHECKING:
     from klamm.testing.cluster import Cluster
+
+
+class _InstalledModules:
+    """Finds the modules of klamm before pytest does.
+
+    pytest rewrites the assertions of the whole package of a plugin, and so compiles the server again in place of
+    loading its installed bytecode.
+    """
+
+    @staticmethod
+    def find_spec(name: str, path: Sequence[str] | None, target: object = None) -> ModuleSpec | None:
+        is_server = name.startswith("klamm.") and not name.startswith("klamm.kit.")  # the kit has tests
+        return PathFinder.find_spec(name, path) if is_server else None
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    """The first hook that a plugin gets: a conftest.py may import klamm."""
+    finder = _InstalledModules()
+    sys.meta_path.insert(0, finder)
+
+    @early_config.add_cleanup
+    def remove() -> None:
+        if finder in sys.meta_path:
+            sys.meta_path.remove(finder)
 
 
 def _cluster() -> Iterator[Cluster]:
