@@ -9,20 +9,34 @@ import gc
 import json
 import signal
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from typing import IO, TYPE_CHECKING
 
 from klamm.cli.own_files import has_other_data, is_trace
 from klamm.cli.ready_file import prepare_ready_file, write_ready
 
 if TYPE_CHECKING:
+    from klamm.cli.client_access import Access
     from klamm.faults.rules import Rule
     from klamm.kproto.message_summary import TopicNames
     from klamm.proxy.proxy import Proxy
     from klamm.proxy.watcher import Watcher
-    from klamm.seams import Clock, Network
+    from klamm.seams import Clock
 
 _FLUSH_MS = 200.0
+
+_TLS = ("tls", "tls_ca", "tls_cert", "tls_key")
+# Action -> its options. Without an action, the proxy runs.
+_OPTIONS = {
+    None: (
+        "listen", "to", "advertise", "node_ports", *_TLS, "record", "record_secrets", "rules", "fault", "seed", "show",
+        "json", "ready_file",
+    ),
+    "replay": ("to", *_TLS, "command_config", "json", "pace", "timeout"),
+    "show": ("show", "json"),
+}  # fmt: skip
+# Option -> it has no effect without one of these.
+_REQUIRES = {"tls_key": ("tls_cert",), "record_secrets": ("record",), "seed": ("rules", "fault")}
 
 _EPILOG = """\
 Give clients the proxy's address as their bootstrap address. The proxy replaces the addresses in responses,
@@ -53,27 +67,25 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--node-ports", metavar="LOW-HIGH", help="ports for the nodes (default: free ports)")
     parser.add_argument(
-        "--tls-ca", metavar="FILE", help="connect to the servers with TLS and trust these certificates (PEM)"
+        "--tls", action="store_true", help="connect to the servers with TLS; trust what the system trusts"
     )
-    parser.add_argument("--tls-cert", metavar="FILE", help="client certificate for the servers (PEM)")
+    parser.add_argument("--tls-ca", metavar="FILE", help="the same, but trust these certificates (PEM)")
+    parser.add_argument("--tls-cert", metavar="FILE", help="the same, with this client certificate (PEM)")
     parser.add_argument("--tls-key", metavar="FILE", help="key of --tls-cert, if it is in another file")
     parser.add_argument("--record", metavar="FILE", help="write a trace")
     parser.add_argument("--record-secrets", action="store_true", help="record SASL bytes and passwords, too")
     parser.add_argument("--rules", metavar="FILE", help="fault rules, as TOML or JSON")
-    parser.add_argument("--fault", metavar="RULE", action="append", default=[], help="one fault rule; can be repeated")
+    parser.add_argument("--fault", metavar="RULE", action="append", help="one fault rule; can be repeated")
     parser.add_argument("--seed", type=int, metavar="N", help="makes the random choices of rules reproducible")
-    parser.add_argument(
-        "--show", choices=("summary", "full", "none"), default="summary", help="what to print (default: summary)"
-    )
+    parser.add_argument("--show", choices=("summary", "full", "none"), help="what to print (default: summary)")
     parser.add_argument("--json", action="store_true", help="print one JSON object per line")
     parser.add_argument("--ready-file", metavar="FILE", help="write the address to this file as JSON when ready")
     parser.add_argument("--pace", action="store_true", help="replay: keep the recorded time between requests")
     parser.add_argument(
-        "--timeout",
-        type=float,
-        default=30.0,
-        metavar="SECONDS",
-        help="replay: how long to wait for a response (default: 30)",
+        "--timeout", type=float, metavar="SECONDS", help="replay: how long to wait for a response (default: 30)"
+    )
+    parser.add_argument(
+        "--command-config", metavar="FILE", help="replay: TLS and SASL, in a properties file as for Kafka's tools"
     )
 
 
@@ -83,23 +95,80 @@ def run(args: argparse.Namespace) -> int:
     from klamm.server.config.values import ConfigError
 
     try:
+        _check_options(args)
+        args.show = args.show or "summary"
+        access = _access(args)
         if args.action is not None:
             from klamm.cli.proxy_trace import run_trace
 
-            return run_trace(args, parse_address(args.to) if args.to else None)
+            return run_trace(args, parse_address(args.to) if args.to else None, access)
         if args.listen is None or args.to is None:
             raise RuleError("--listen and --to are required")
         if args.record and has_other_data(args.record, is_trace):
             raise ConfigError("--record", args.record, "a new file, or an earlier trace; this file has other data")
+        listen, to, rules = parse_address(args.listen), parse_address(args.to), _rules(args)
+        args.node_ports = _ports(args.node_ports)
         prepare_ready_file(args.ready_file)
-        listen, to = parse_address(args.listen), parse_address(args.to)
-        return _serve(args, listen, to, _rules(args))
+        return _serve(_run_proxy(args, listen, to, rules, access))
     except (ConfigError, RuleError, TraceError) as error:
         print(f"klamm: {error}", file=sys.stderr)
         return 2
     except OSError as error:
         print(f"klamm: {error.strerror or error}{f': {error.filename}' if error.filename else ''}", file=sys.stderr)
         return 1
+
+
+def _check_options(args: argparse.Namespace) -> None:
+    """Raises RuleError for an option that would have no effect."""
+    from klamm.faults.rules import RuleError
+
+    def option(name: str) -> str:
+        return f"--{name.replace('_', '-')}"
+
+    def command(action: str | None) -> str:
+        return f"klamm proxy {action or '--listen'}"
+
+    names = dict.fromkeys(name for options in _OPTIONS.values() for name in options)
+    given = [name for name in names if getattr(args, name) is not None and getattr(args, name) is not False]
+    for name in given:
+        if name not in _OPTIONS[args.action]:
+            others = " and ".join(command(action) for action, options in _OPTIONS.items() if name in options)
+            raise RuleError(f"{option(name)} is an option of {others}, not of {command(args.action)}")
+        if getattr(args, name) == "":
+            raise RuleError(f"{option(name)} must not be empty")
+        if name in _REQUIRES and set(_REQUIRES[name]).isdisjoint(given):
+            raise RuleError(f"{option(name)} requires {' or '.join(map(option, _REQUIRES[name]))}")
+        if name in _TLS and "command_config" in given:
+            raise RuleError(f"{option(name)} cannot be combined with --command-config: put its settings into that file")
+    if args.action == "show" and args.show == "none":
+        raise RuleError("klamm proxy show requires --show summary or --show full")
+    if args.timeout is not None and not 0 < args.timeout < float("inf"):
+        raise RuleError(f"--timeout must be a number of seconds above 0, not {args.timeout:g}")
+
+
+def _access(args: argparse.Namespace) -> Access:
+    """How to connect to the servers. Raises ConfigError, OSError."""
+    from klamm.cli.client_access import access_from, read_settings
+    from klamm.server.config.environment import file_content
+    from klamm.server.config.values import ConfigError
+
+    if not any(getattr(args, name) for name in _TLS):
+        return access_from(read_settings(args.command_config))
+    files = {
+        "ssl.truststore.certificates": ("--tls-ca", args.tls_ca),
+        "ssl.keystore.certificate.chain": ("--tls-cert", args.tls_cert),
+        "ssl.keystore.key": ("--tls-key", args.tls_key) if args.tls_key else ("--tls-cert", args.tls_cert),
+    }
+    settings = {"security.protocol": "SSL", "ssl.keystore.type": "PEM", "ssl.truststore.type": "PEM"}
+    for name, (option, path) in files.items():
+        if path:
+            settings[name] = file_content(option, path)
+            if not settings[name].strip():
+                raise ConfigError(option, path, "a PEM file, not an empty one")
+    try:
+        return access_from(settings)
+    except ConfigError as error:
+        raise ConfigError(*files.get(error.name, ("--tls-cert", args.tls_cert)), error.expected) from None
 
 
 def parse_address(text: str) -> tuple[str, int]:
@@ -127,21 +196,23 @@ def _rules(args: argparse.Namespace) -> list[Rule]:
             )
         except ValueError as error:
             raise RuleError(f"{args.rules}: {error}") from None
-    return rules + [parse_rule(text) for text in args.fault]
+    return rules + [parse_rule(text) for text in args.fault or ()]
 
 
-def _serve(args: argparse.Namespace, listen: tuple[str, int], to: tuple[str, int], rules: list[Rule]) -> int:
+def _serve(proxy: Coroutine[None, None, int]) -> int:
     from klamm.server.network.event_loop import new_event_loop
 
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
-        return runner.run(_run_proxy(args, listen, to, rules))
+        return runner.run(proxy)
 
 
-async def _run_proxy(args: argparse.Namespace, listen: tuple[str, int], to: tuple[str, int], rules: list[Rule]) -> int:
+async def _run_proxy(
+    args: argparse.Namespace, listen: tuple[str, int], to: tuple[str, int], rules: list[Rule], access: Access
+) -> int:
     from klamm.kproto.message_summary import TopicNames
     from klamm.proxy.faults import Faults
     from klamm.proxy.proxy import Proxy
-    from klamm.seams import SeededEntropy, SystemClock, SystemEntropy, TcpNetwork
+    from klamm.seams import SeededEntropy, SystemClock, SystemEntropy, TcpNetwork, TlsClientNetwork
 
     loop = asyncio.get_running_loop()
     clock, names = SystemClock(loop), TopicNames()
@@ -153,13 +224,13 @@ async def _run_proxy(args: argparse.Namespace, listen: tuple[str, int], to: tupl
             listen,
             to,
             network=TcpNetwork(),
-            upstream=_upstream(args),
+            upstream=None if access.tls is None else TlsClientNetwork(access.tls),
             clock=clock,
             watcher=_watcher(args, clock, names, record),
             faults=faults,
             names=names,
             advertise=args.advertise,
-            ports=_ports(args.node_ports),
+            ports=args.node_ports,
         )
         await proxy.start()
         await _run_until_stopped(args, proxy, clock, record)
@@ -167,20 +238,6 @@ async def _run_proxy(args: argparse.Namespace, listen: tuple[str, int], to: tupl
         for line in faults.rules.report() if faults is not None else ():
             print(f"klamm: {line}", file=sys.stderr)
     return 0
-
-
-def _upstream(args: argparse.Namespace) -> Network | None:
-    """The network for connections with TLS to the servers; None without TLS. Raises OSError for a certificate."""
-    if args.tls_ca is None:
-        return None
-    import ssl
-
-    from klamm.seams import TlsClientNetwork
-
-    context = ssl.create_default_context(cafile=args.tls_ca)
-    if args.tls_cert:
-        context.load_cert_chain(args.tls_cert, args.tls_key)
-    return TlsClientNetwork(context)
 
 
 def _ports(text: str | None) -> range | None:

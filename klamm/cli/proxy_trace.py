@@ -11,12 +11,13 @@ from typing import TYPE_CHECKING
 from klamm.faults.rules import RuleError
 
 if TYPE_CHECKING:
+    from klamm.cli.client_access import Access
     from klamm.proxy.addresses import Address
     from klamm.proxy.replay import Result
     from klamm.proxy.trace import Trace
 
 
-def run_trace(args: argparse.Namespace, to: Address | None) -> int:
+def run_trace(args: argparse.Namespace, to: Address | None, access: Access) -> int:
     """Returns the exit status: 0 if all responses are equal, else 1. Raises RuleError, TraceError, OSError."""
     from klamm.proxy.trace import TraceError, read_trace
     from klamm.text_files import EncodingError, decode_text
@@ -34,19 +35,28 @@ def run_trace(args: argparse.Namespace, to: Address | None) -> int:
         return _show(args, trace)
     if to is None:
         raise RuleError("klamm proxy replay requires --to, the server that gets the requests")
-    return _replay(args, trace, to)
+    return _replay(args, trace, to, access)
 
 
-def _replay(args: argparse.Namespace, trace: Trace, to: Address) -> int:
-    from klamm.proxy.replay import Replay, difference_lines, summary
-    from klamm.seams import SystemClock, TcpNetwork
+def _replay(args: argparse.Namespace, trace: Trace, to: Address, access: Access) -> int:
+    from klamm.kproto.errors import KafkaError
+    from klamm.proxy.replay import CLOSED, RESPONSE_TIMEOUT_MS, Replay, difference_lines, summary
+    from klamm.seams import SystemClock, TcpNetwork, TlsClientNetwork
 
     async def replayed() -> Result:
         clock = SystemClock(asyncio.get_running_loop())
-        timeout_ms = args.timeout * 1000
-        return await Replay(trace, to, network=TcpNetwork(), clock=clock, pace=args.pace, timeout_ms=timeout_ms).run()
+        network = TcpNetwork() if access.tls is None else TlsClientNetwork(access.tls)
+        timeout_ms = RESPONSE_TIMEOUT_MS if args.timeout is None else args.timeout * 1000
+        return await Replay(
+            trace, to, network=network, clock=clock, login=access.login, pace=args.pace, timeout_ms=timeout_ms
+        ).run()
 
-    result = asyncio.run(replayed())
+    try:
+        result = asyncio.run(replayed())
+    except KafkaError as error:
+        raise RuleError(f"cannot log in to {args.to}: {error.message or error}") from None
+    if result.comparisons and result.comparisons[-1].response == CLOSED:
+        print("klamm: the server closed connections. For TLS or SASL, use --tls or --command-config", file=sys.stderr)
     if args.json:
         for row in result.different:
             for path, was, now in row.differences:

@@ -6,6 +6,7 @@ It learns the addresses from the responses that pass, and sends no requests of i
 from __future__ import annotations
 
 import asyncio
+import logging
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.frame import SCRATCH_BYTES, SpareBuffers
@@ -17,6 +18,8 @@ if TYPE_CHECKING:
     from klamm.proxy.faults import Faults
     from klamm.proxy.watcher import Watcher
     from klamm.seams import Clock, Listening, Network
+
+log = logging.getLogger(__name__)
 
 _ANY_HOST: Final = ("", "0.0.0.0", "::")
 
@@ -99,7 +102,11 @@ class Proxy:
         """Open a port for a server's address if there is none. Raises OSError."""
         async with self._opening.setdefault(address, asyncio.Lock()):
             if address not in self._listening:
-                await self._listen_for(address, next(self._ports, 0) if self._ports is not None else 0)
+                port = 0 if self._ports is None else next(self._ports, 0)
+                await self._listen_for(address, port)
+                if self._ports is not None and not port:
+                    chosen = self._listening[address].port
+                    log.warning("the range of node ports is too small: %s:%d has port %d", *address, chosen)
 
     def on_end(self, link: Link) -> None:
         """Remove a closed link."""

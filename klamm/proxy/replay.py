@@ -2,6 +2,8 @@
 
 A request is sent when all responses have arrived that had arrived before the recorded one. Values created by the server
 are mapped (`variables.py`); then responses are compared in the normal form (`normal.py`).
+
+Recorded SASL exchanges are left out if the replay logs in by itself, or if the server has no SASL.
 """
 
 from __future__ import annotations
@@ -9,10 +11,11 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from klamm.kproto import apis, errors
-from klamm.kproto.errors import ProtocolError
+from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.message_summary import TopicNames, errors_in
 from klamm.kproto.schema import Message
 from klamm.proxy import trace as kinds
@@ -26,6 +29,7 @@ from klamm.proxy.trace import Event, Trace
 from klamm.proxy.variables import Variables
 
 if TYPE_CHECKING:
+    from klamm.sasl_login import Login
     from klamm.seams import Clock, Network
 
 RESPONSE_TIMEOUT_MS: Final = 30_000.0
@@ -37,6 +41,10 @@ _PORT: Final = 1
 NO_RESPONSE: Final = "no answer"
 CLOSED: Final = "closed"
 """In place of a response, also in the JSON output."""
+
+_SASL: Final = ("SaslHandshake", "SaslAuthenticate", "SaslToken")
+_REPEATABLE: Final = ("PLAIN", "OAUTHBEARER")
+"""With other mechanisms, the server's challenge differs each time."""
 
 _STARTING: Final = {
     errors.name_of(code)
@@ -82,7 +90,10 @@ class Result(NamedTuple):
 
 
 class Replay:
-    """Replays a trace to the server at `to`. `pace`: keep the recorded time between requests."""
+    """Replays a trace to the server at `to`.
+
+    `login`: for each connection, in place of the recorded one. `pace`: keep the recorded time between requests.
+    """
 
     def __init__(
         self,
@@ -91,6 +102,7 @@ class Replay:
         *,
         network: Network,
         clock: Clock,
+        login: Login | None = None,
         pace: bool = False,
         timeout_ms: float = RESPONSE_TIMEOUT_MS,
         on_comparison: Callable[[Comparison], None] | None = None,
@@ -99,6 +111,9 @@ class Replay:
         self._network, self._clock, self._timeout_ms = network, clock, timeout_ms
         self._pace_ms_max = float("inf") if pace else _PACE_MS_MAX
         self._on_comparison = on_comparison
+        self._login = login
+        self._mechanisms: dict[int, str | None] = {}
+        """Connection -> the mechanism of its handshake; None if the server has no SASL."""
         self.variables = Variables()
         self._connections: dict[int, ReplayConnection] = {}
         self._pending: dict[tuple[int, int], Exchange] = {}
@@ -113,7 +128,7 @@ class Replay:
         self._settled = self._left_out = self._retries = 0
 
     async def run(self) -> Result:
-        """Replay everything. Raises OSError if the server cannot be reached."""
+        """Replay everything. Raises OSError if the server cannot be reached, KafkaError if it needs another login."""
         last: Event | None = None
         try:
             for index, event in enumerate(self._trace.events):
@@ -138,6 +153,8 @@ class Replay:
         connection = self._connections[event.connection] = ReplayConnection()
         address = self._addresses.get(_address(event.fields["to"]), self._to)
         await self._network.connect(lambda: connection, *address)
+        if self._login is not None:
+            await self._login.authenticate(partial(connection.ask, clock=self._clock, timeout_ms=self._timeout_ms))
 
     async def _pause(self, last: Event | None, event: Event) -> None:
         """Wait so that a pending request of another connection reaches the server first."""
@@ -154,7 +171,7 @@ class Replay:
     def _send_request(self, event: Event) -> None:
         frame = event.frame
         key = (event.connection, event.fields["correlation_id"])
-        if frame is None or key in self._not_served:
+        if key in self._not_served or self._skips_sasl(event) or frame is None:
             self._left_out += 1
             return
         exchange = read_exchange(memoryview(frame))
@@ -171,6 +188,33 @@ class Replay:
             self._sent[key] = frame
         self._connections[event.connection].send(frame)
 
+    def _skips_sasl(self, event: Event) -> bool:
+        """Whether the request is a part of a SASL exchange that is left out. Raises KafkaError if it is needed."""
+        api, mechanism = event.fields["api"], self._mechanisms.get(event.connection, "")
+        if api not in _SASL or (api == "SaslToken" and self._login is None and mechanism == ""):
+            return False  # without a handshake, a token is a frame that the proxy could not read
+        if self._login is not None or mechanism is None:
+            return True
+        is_repeatable = api == "SaslAuthenticate" and mechanism in _REPEATABLE and not event.fields.get("hidden")
+        if mechanism and api != "SaslHandshake" and not is_repeatable:
+            reason = f"it asks for SASL, and a login with {mechanism} cannot be repeated from this trace"
+            raise KafkaError(errors.SASL_AUTHENTICATION_FAILED, f"{reason}: use --command-config")
+        return False
+
+    def _has_no_sasl(self, connection: int, exchange: Exchange, recorded: bytes, response: bytes) -> bool:
+        """Learn from a handshake. Returns whether only the recorded server had SASL."""
+        try:
+            was, now = (cast(Any, exchange.decode_response(frame).message).error_code for frame in (recorded, response))
+            mechanism = cast(Any, exchange.request()).mechanism
+        except ProtocolError:
+            return False
+        if now == errors.ILLEGAL_SASL_STATE != was and connection not in self._mechanisms:
+            self._mechanisms[connection] = None
+            return True
+        if not now:
+            self._mechanisms[connection] = mechanism
+        return False
+
     async def _await_response(self, index: int, event: Event) -> None:
         key = (event.connection, event.fields["correlation_id"])
         exchange = self._pending.pop(key, None)
@@ -184,6 +228,9 @@ class Replay:
             response = await connection.response(key[1], self._clock, self._timeout_ms)
             if response is None or exchange.api is None:
                 self._compare_bytes(key, exchange, recorded, response)
+                return
+            if exchange.api_key == apis.SASL_HANDSHAKE and self._has_no_sasl(key[0], exchange, recorded, response):
+                self._left_out += 1
                 return
             verdict = self._temporary_error(index, exchange, recorded, response)
             if verdict == "retry" and self._clock.monotonic_ms() < deadline_ms:

@@ -6,9 +6,15 @@ import asyncio
 import struct
 from typing import TYPE_CHECKING, Final, cast
 
+from klamm.kproto import errors
+from klamm.kproto.apis import APIS
+from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.frame import SCRATCH_BYTES, FrameReader
+from klamm.kproto.messages.header import RequestHeader
+from klamm.proxy.exchange import read_exchange
 
 if TYPE_CHECKING:
+    from klamm.kproto.schema import Message
     from klamm.seams import Clock
 
 _SIZE: Final = struct.Struct(">i")
@@ -68,6 +74,20 @@ class ReplayConnection(asyncio.BufferedProtocol):
                 await self._arrived.wait()
         finally:
             timer.cancel()
+
+    async def ask(self, request: Message, version: int, *, clock: Clock, timeout_ms: float) -> Message:
+        """Send a request of the replay's own, while no other one is pending. Raises KafkaError without a response."""
+        api = APIS[type(request).__schema__.key]
+        header = RequestHeader(
+            request_api_key=api.key, request_api_version=version, correlation_id=0, client_id="klamm"
+        )
+        frame = header.encode(api.request_header_version(version)) + request.encode(version)
+        self.send(frame)
+        response = await self.response(0, clock, timeout_ms)
+        try:
+            return read_exchange(memoryview(frame)).decode_response(response or b"").message
+        except ProtocolError:
+            raise KafkaError(errors.NETWORK_EXCEPTION, f"no valid response to {api.name}") from None
 
     def close(self) -> None:
         if self._transport is not None:

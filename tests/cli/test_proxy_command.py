@@ -14,8 +14,10 @@ from typing import Any
 import pytest
 
 from compat.waiting import wait_until_ready
+from klamm.cli.client_access import authenticate
 from klamm.cli.main import main
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
+from klamm.sasl_login import SaslLogin
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 
@@ -97,6 +99,50 @@ def test_a_replay_that_finds_a_difference(cluster: Cluster, tmp_path: Path, caps
     assert "2 of 3 matching requests" in err
 
 
+def test_tls_and_sasl_in_a_replay(
+    cluster: Cluster, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    trace, settings = str(tmp_path / "a.trace"), tmp_path / "client.properties"
+    with Cluster(secure="tls,scram") as secured:
+        client, to = secured.client_config, secured.bootstrap_servers
+        monkeypatch.setenv("SSL_CERT_FILE", client["ssl.ca.location"])  # what the system trusts
+        proxy = ProxyProcess(tmp_path, to, "--tls", "--record", trace)
+        with WireClient(proxy.address) as wire:
+            authenticate(SaslLogin(client["sasl.mechanism"], client["sasl.username"], client["sasl.password"]), wire)
+            assert wire.ask(REQUEST, 5, ListGroupsResponse).error_code == 0
+        proxy.stop()
+        monkeypatch.delenv("SSL_CERT_FILE")
+        settings.write_text(secured.client_properties)
+        for arguments in (["--to", to, "--command-config", str(settings)], ["--to", cluster.bootstrap_servers]):
+            status, out, _ = run("replay", trace, *arguments, "--json", capsys=capsys)
+            assert (status, json.loads(out)["equal"], json.loads(out)["left_out"]) == (0, 1, 3)
+        status, _, err = run("replay", trace, "--to", to, "--tls-ca", client["ssl.ca.location"], capsys=capsys)
+        assert (status, "asks for SASL" in err) == (2, True)
+        status, _, err = run("replay", trace, "--to", to, "--tls", capsys=capsys)
+        assert (status, "certificate verify failed" in err) == (1, True)
+        status, _, err = run("replay", trace, "--to", to, capsys=capsys)
+        assert (status, "use --tls" in err) == (1, True)
+        settings.write_text(secured.client_properties.replace(client["sasl.password"], "wrong"))
+        status, _, err = run("replay", trace, "--to", to, "--command-config", str(settings), capsys=capsys)
+        assert (status, "cannot log in" in err) == (2, True)
+
+
+def test_a_recorded_password_and_a_client_certificate(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    trace = str(tmp_path / "a.trace")
+    with Cluster(secure="mtls,plain") as secured:
+        client, to = secured.client_config, secured.bootstrap_servers
+        trusting = ["--tls-ca", client["ssl.ca.location"]]
+        own = ["--tls-cert", client["ssl.certificate.location"], "--tls-key", client["ssl.key.location"]]
+        proxy = ProxyProcess(tmp_path, to, *trusting, *own, "--record", trace, "--record-secrets")
+        with WireClient(proxy.address) as wire:
+            authenticate(SaslLogin("PLAIN", client["sasl.username"], client["sasl.password"]), wire)
+            wire.ask(REQUEST, 5, ListGroupsResponse)
+        proxy.stop()
+        status, out, _ = run("replay", trace, "--to", to, *trusting, *own, capsys=capsys)
+        assert (status, out.split(";")[0]) == (0, "3 responses: 3 equal, 0 different")
+        assert run("replay", trace, "--to", to, *trusting, capsys=capsys)[0] == 1
+
+
 def test_a_signal_releases_what_is_held(cluster: Cluster, tmp_path: Path) -> None:
     rules = tmp_path / "rules.toml"
     rules.write_text('[[rule]]\napi = "ListGroups"\ndo = "hold"\n')
@@ -133,6 +179,19 @@ def test_a_reader_that_has_gone_does_not_stop_the_traffic(cluster: Cluster, tmp_
         (["--listen", ":0", "--to", "b:1", "--fault", "do=explode"], "do must be one of"),
         (["--listen", ":0", "--to", "b:1", "--node-ports", "x"], "--node-ports must be a range"),
         (["--listen", ":0", "--to", "b:1", "--node-ports", "65535-65536"], "--node-ports must be a range"),
+        (["--listen", ":0", "--to", "b:1", "--pace"], "--pace is an option of klamm proxy replay, not"),
+        (["--listen", ":0", "--to", "b:1", "--record-secrets"], "--record-secrets requires --record"),
+        (["--listen", ":0", "--to", "b:1", "--seed", "0"], "--seed requires --rules or --fault"),
+        (["--listen", ":0", "--to", "b:1", "--tls-key", "k"], "--tls-key requires --tls-cert"),
+        (["--listen", ":0", "--to", "b:1", "--tls-ca", ""], "--tls-ca must not be empty"),
+        (["--listen", ":0", "--to", "b:1", "--tls-ca", "/absent"], "--tls-ca: '/absent'"),
+        (["--listen", ":0", "--to", "b:1", "--tls-ca", "/dev/null"], "--tls-ca: '/dev/null'"),
+        (["--listen", ":0", "--to", "b:1", "--tls-cert", __file__], "--tls-cert: "),
+        (["replay", "t", "--fault", "do=drop"], "--fault is an option of klamm proxy --listen, not"),
+        (["replay", "t", "--timeout", "0"], "--timeout must be"),
+        (["replay", "t", "--tls", "--command-config", "c"], "--tls cannot be combined"),
+        (["show", "t", "--to", "b:1"], "--to is an option of klamm proxy --listen and klamm proxy replay, not"),
+        (["show", "t", "--show", "none"], "requires --show summary"),
         (["replay"], "replay requires a trace"),
         (["replay", __file__], "line 1"),
     ],
