@@ -178,6 +178,11 @@ def is_cordoned_log_dirs_supported(metadata_version: int) -> bool:
     return metadata_version >= CORDONED_LOG_DIRS_SINCE
 
 
+def is_acl_address_range_supported(metadata_version: int) -> bool:
+    """Whether the host of an ACL can be a range of addresses: from 4.4-IV1 on."""
+    return metadata_version >= 32
+
+
 def is_unregistering_controllers_supported(metadata_version: int) -> bool:
     """Whether registrations of controllers can be removed (KIP-1312): from 4.4-IV2 on."""
     return metadata_version >= UNREGISTERED_CONTROLLERS_SINCE

@@ -12,6 +12,7 @@ from klamm.kproto.messages.delete_acls import DeleteAclsRequest, DeleteAclsRespo
 from klamm.kproto.metadata_records import AccessControlEntryRecord, RemoveAccessControlEntryRecord
 from klamm.kproto.schema import Message
 from klamm.log.machine import Decision
+from klamm.metadata.features import is_acl_address_range_supported
 from klamm.metadata.image.acls import ALLOW, ANY, DENY, LITERAL, MATCH, PREFIXED, AclFilter
 from klamm.metadata.image.image import MetadataImage
 from klamm.seams import Entropy
@@ -61,6 +62,9 @@ class AclControl:
             if reason is not None:
                 result.error_code, result.error_message = errors.INVALID_REQUEST, reason
                 continue
+            if "/" in row.host and (refusal := self._refused_range(row.host)) is not None:
+                result.error_code, result.error_message = refusal
+                continue
             record = AccessControlEntryRecord(
                 id=self._entropy.uuid(),
                 resource_type=row.resource_type,
@@ -107,6 +111,19 @@ class AclControl:
                 )
             results.append(result_class(error_code=errors.NONE, error_message=None, matching_acls=matching))
         return Decision(DeleteAclsResponse(filter_results=results), list(removed.values()))
+
+    def _refused_range(self, host: str) -> tuple[int, str] | None:
+        """The error for a range of addresses that an ACL cannot have."""
+        from klamm.metadata.image.address_ranges import parse_range
+
+        if not is_acl_address_range_supported(self._state().metadata_version):
+            needed = "CIDR-based ACL host patterns require metadata version 4.4-IV1 or higher."
+            return errors.UNSUPPORTED_VERSION, needed
+        try:
+            parse_range(host)
+        except ValueError as error:
+            return errors.INVALID_REQUEST, f"Invalid CIDR notation '{host}': {error}"
+        return None
 
     def _rules(self) -> Work[set[Rule]]:
         """All rules."""

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from klamm.metadata.image.acls import ALL, DENY, LITERAL, WILDCARD
+from klamm.metadata.image.address_ranges import AddressRange, is_in_range, parse_range
 from klamm.server.quotas.connection_quotas import canonical
 from klamm.server.security.permissions import Operation
 
@@ -27,7 +28,7 @@ _IMPLIED: Final = {
 
 class Rule(NamedTuple):
     principal: str
-    host: str
+    host: str | AddressRange
     operations: int
     """Bit n: the operation with code n."""
     named: int
@@ -35,7 +36,9 @@ class Rule(NamedTuple):
     is_denial: bool
 
     def applies(self, principal: str, host: str) -> bool:
-        return self.principal in (principal, ANY_USER) and self.host in (host, WILDCARD)
+        if self.principal not in (principal, ANY_USER):
+            return False
+        return self.host in (host, WILDCARD) if isinstance(self.host, str) else is_in_range(host, self.host)
 
 
 class AclIndex:
@@ -118,12 +121,19 @@ class AclIndex:
 
 
 def _rule(acl: AccessControlEntryRecord) -> Rule:
-    is_denial = acl.permission_type == DENY
-    # Java writes IPv6 addresses without "::".
-    host = acl.host if acl.host == WILDCARD else canonical(acl.host) or acl.host
+    is_denial, host = acl.permission_type == DENY, _host(acl.host)
     if acl.operation == ALL:
         return Rule(acl.principal, host, -1, -1, is_denial)
     named = operations = 1 << acl.operation
     if not is_denial and acl.operation in _IMPLIED:
         operations |= 1 << _IMPLIED[Operation(acl.operation)]
     return Rule(acl.principal, host, operations, named, is_denial)
+
+
+def _host(text: str) -> str | AddressRange:
+    if "/" not in text:
+        return canonical(text) or text  # Java writes IPv6 addresses without "::"
+    try:
+        return parse_range(text)
+    except ValueError:  # it was stored without a check, and matches no client, as in Kafka
+        return text

@@ -194,3 +194,26 @@ def test_without_rules_the_default_also_counts_for_any_resource() -> None:
     for default in (False, True):
         authorizer = StandardAuthorizer(dict, (), allows_without_rules=default)
         assert authorizer.is_allowed_on_any(context, Operation.WRITE, ResourceType.TOPIC) is default
+
+
+@pytest.mark.parametrize(
+    ("addresses", "inside", "outside"),
+    [
+        ("10.0.0.0/8", ["10.0.0.0", "10.255.255.255"], ["11.0.0.0", "::a00:1", ""]),
+        ("010.1.2.3/08", ["10.0.0.1"], ["8.0.0.1"]),
+        ("10.0.0.1/32", ["10.0.0.1"], ["10.0.0.0"]),
+        ("0.0.0.0/0", ["192.168.0.1"], ["::1"]),
+        ("2001:db8::1/32", ["2001:db8:ffff::5"], ["2001:db9::", "32.1.13.184"]),
+        ("[::1]/128", ["::1"], ["::2"]),
+        ("fe80::1%1/+64", ["fe80::2"], ["fe81::2"]),
+        ("10.0.0.0/33", [], ["10.0.0.0"]),
+    ],
+)
+def test_ranges_of_addresses(addresses, inside, outside):
+    orders = Resource(ResourceType.TOPIC, "orders")
+    allowed = AclIndex([acl("orders", ALL, host=addresses)])
+    denied = AclIndex([acl("orders", ALL), acl("*", ALL, DENY, host=addresses)])
+    for host in (*inside, *outside):
+        assert allowed.decide(ALICE, host, Operation.READ, orders) is (host in inside)
+        assert denied.decide(ALICE, host, Operation.READ, orders) is (host in outside)
+        assert allowed.decide("User:bob", host, Operation.READ, orders) is False
