@@ -137,11 +137,15 @@ class HttpConnection(asyncio.Protocol):
                 return
             if isinstance(event, h11.Request):
                 self._head = event
+                announced = int(dict(event.headers).get(b"content-length", 0))
+                if announced > self._limits.body_bytes:
+                    self._refuse_large_body()
+                    return
             elif isinstance(event, h11.Data):
                 self._body_bytes += len(event.data)
                 self._memory.used_bytes += len(event.data)
                 if self._body_bytes > self._limits.body_bytes:
-                    self._refuse_body(413, f"the body of a request can have up to {self._limits.body_bytes} bytes")
+                    self._refuse_large_body()
                     return
                 if self._memory.used_bytes > self._limits.all_bodies_bytes:
                     self._refuse_body(503, "too many large requests at the same time")
@@ -152,6 +156,9 @@ class HttpConnection(asyncio.Protocol):
             else:  # closed by the client, or paused after a response that ends the connection
                 self.close()
                 return
+
+    def _refuse_large_body(self) -> None:
+        self._refuse_body(413, f"the body of a request can have up to {self._limits.body_bytes} bytes")
 
     def _serve(self) -> None:
         assert self._transport is not None and self._head is not None

@@ -156,6 +156,8 @@ async def test_pending_response_to_a_client_that_sends_no_more(connect: Connect,
         ("GET / HTTP/1.1\n\n", 400, "Host"),
         ("GET / HTTP/1.1\nHost: h\nX: " + "x" * 3000, 431, ""),
         ("POST / HTTP/1.1\nHost: h\nContent-Length: 1001\n\n" + "x" * 1001, 413, "up to 1000 bytes"),
+        ("POST / HTTP/1.1\nHost: h\nContent-Length: 1001\nExpect: 100-continue\n\n", 413, "up to 1000 bytes"),
+        ("POST / HTTP/1.1\nHost: h\nTransfer-Encoding: chunked\n\n3e9\n" + "x" * 1001, 413, "up to 1000 bytes"),
         ("POST / HTTP/1.1\nHost: h\nContent-Length: x\n\n", 400, "Content-Length"),
     ],
 )
