@@ -11,7 +11,7 @@ from klamm.metadata.controller.delegation_tokens import hmac_of
 from klamm.reply import Reply
 from klamm.request import ANONYMOUS, RequestContext
 from klamm.server.broker import Broker
-from klamm.server.security.permissions import Operation, ResourceType
+from klamm.server.security.permissions import Operation, Resource, ResourceType, log_denial
 from klamm.server.security.token_requests import NO_TIME, is_allowed, may_use_tokens, split_principal
 from klamm.steps import Work
 
@@ -33,6 +33,7 @@ def handle(
     if not may_use_tokens(context):
         code = errors.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED
     elif owner != requester and not is_allowed(broker, context, Operation.CREATE_TOKENS, ResourceType.USER, owner):
+        log_denial(context, Operation.CREATE_TOKENS, Resource(ResourceType.USER, owner))
         code = errors.DELEGATION_TOKEN_AUTHORIZATION_FAILED
     elif any(renewer.principal_type != _USER for renewer in request.renewers):
         code = errors.INVALID_PRINCIPAL_TYPE

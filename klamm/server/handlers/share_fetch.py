@@ -15,7 +15,7 @@ from klamm.reply import Reply, gather
 from klamm.request import RequestContext
 from klamm.server.broker import Broker
 from klamm.server.security.permissions import Operation, authorizer_of
-from klamm.server.security.topic_access import refused_topics
+from klamm.server.security.topic_access import denied_topics
 from klamm.server.shares.acknowledgements import Acknowledged, acknowledge
 from klamm.server.shares.share_checks import checked_member, name_leaders
 from klamm.server.shares.share_partition import Fetched
@@ -76,7 +76,7 @@ def _remove_refused(broker: Broker, context: RequestContext, session: ShareSessi
         return {}
     by_id = broker.metadata.image.topics.by_id
     names = {topic_id: by_id[topic_id].name for topic_id, _ in session.partitions if topic_id in by_id}
-    refused = set(refused_topics(broker, context, Operation.READ, list(names.values())))
+    refused = set(denied_topics(broker, context, Operation.READ, list(names.values())))
     found = [key for key in session.partitions if names.get(key[0]) in refused]
     for key in found:
         del session.partitions[key]

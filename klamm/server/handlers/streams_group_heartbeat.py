@@ -17,7 +17,7 @@ from klamm.reply import Reply, mapped
 from klamm.request import RequestContext
 from klamm.server.broker import Broker
 from klamm.server.security.permissions import Operation
-from klamm.server.security.topic_access import refused_topics, uncreatable_topics
+from klamm.server.security.topic_access import denied_topics, uncreatable_topics
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
 
@@ -47,7 +47,7 @@ def _check_topics(broker: Broker, context: RequestContext, request: StreamsGroup
         raise KafkaError(errors.STREAMS_INVALID_TOPOLOGY, message)
     if found := [name for name in names if invalid_name_reason(name)]:
         raise KafkaError(errors.STREAMS_INVALID_TOPOLOGY, f"Topic names {','.join(found)} are not valid topic names.")
-    if refused_topics(broker, context, Operation.DESCRIBE, names):
+    if denied_topics(broker, context, Operation.DESCRIBE, names):
         raise KafkaError(errors.TOPIC_AUTHORIZATION_FAILED)
 
 

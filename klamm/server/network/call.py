@@ -1,7 +1,8 @@
 """One request between its header and the bytes of its response.
 
 `Dispatcher.serve` handles most small requests in one go. A `Call` takes the same steps for those that are long, that
-wait for something, or on which the node's policies decide.
+wait for something, or on which the node's policies decide. The records that users read and write over HTTP enter it
+as decoded requests (`server/cluster_client.py`).
 """
 
 from __future__ import annotations
@@ -87,6 +88,12 @@ class Call:
         work = self._handle(frame)
         return work if self._usage is None else self._usage.measured(work)
 
+    def handle_decoded(self, request: Message, handler: Callable[[Any], HandlerResult]) -> Work[HandlerResult]:
+        """The same for a request that has no frame. `handler` gets it in place of the route's."""
+        self.request = request
+        work = self._apply_policies(request, handler)
+        return work if self._usage is None else self._usage.measured(work)
+
     def respond(self, result: HandlerResult) -> Work[Message | bytes | None]:
         """The response to wait for, or that with the error. Raises ProtocolError if the connection is to be closed."""
         try:
@@ -141,13 +148,15 @@ class Call:
                 return route.handle_small(broker, context, small)
         request = yield from self.decode(frame)
         del frame
+        return (yield from self._apply_policies(request, partial(route.handle, broker, context)))
+
+    def _apply_policies(self, request: Message, handle: Callable[[Any], HandlerResult]) -> Work[HandlerResult]:
+        route, context, (authorizer, _, faults) = self.route, self._context, self._policies
         self._fault = None if faults is None else faults.choose(context, request)
         if self._fault is not None and not self._fault.is_handled:
             return None
-        if authorizer is None:
-            handle: Callable[[Any], HandlerResult] = partial(route.handle, broker, context)
-        else:
-            handle = partial(handle_allowed, authorizer, broker, route, context)
+        if authorizer is not None:
+            handle = partial(handle_allowed, authorizer, self._broker, route, context, handle)
         if self._usage is not None and route.row.quota is Quota.CONTROLLER_MUTATION and self._is_counted_here:
             request = self._admitted(self._usage, request)
         return (yield from handle_in_portions(route, context.api_version, request, handle, self._is_wanted))

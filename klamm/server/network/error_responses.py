@@ -86,6 +86,8 @@ def error_response_in_steps(route: Route, version: int, error: Exception, reques
         return response
     if key == apis.ALTER_REPLICA_LOG_DIRS:
         rows = yield from _moved_replicas(results, version, error, request)
+    elif key == apis.ALTER_USER_SCRAM_CREDENTIALS:
+        rows = yield from _changed_users(results, error, request)
     else:
         rows = yield from _rows(results, version, error, request)
     setattr(response, results.name, rows)
@@ -192,4 +194,15 @@ def _moved_replicas(results: Field, version: int, error: KafkaError, request: An
         for row, topic in zip((yield from _rows(results, version, error, directory)), directory.topics, strict=True):
             row.topic_name = topic.name
             rows.append(row)
+    return rows
+
+
+def _changed_users(results: Field, error: KafkaError, request: Any) -> Work[list[Any]]:
+    """AlterUserScramCredentials: one result for each user of the deletions and the upsertions."""
+    assert results.struct is not None
+    rows = []
+    for name in sorted({change.name for change in (*request.deletions, *request.upsertions)}):
+        rows.append(results.struct(user=name, error_code=error.code, error_message=error.message))
+        if not len(rows) % _ROWS_PER_STEP:
+            yield
     return rows

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from copy import copy
-from functools import cache, partial
+from functools import cache
 from types import GeneratorType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -16,7 +16,7 @@ from klamm.metadata.image.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from klamm.server.network.error_responses import error_rows
 from klamm.server.network.portions import completed
 from klamm.server.security.access import Check
-from klamm.server.security.permissions import CLUSTER, Authorizer, Operation, Resource, ResourceType
+from klamm.server.security.permissions import CLUSTER, Authorizer, Operation, Resource, ResourceType, log_denial
 from klamm.steps import Work, in_parts
 
 if TYPE_CHECKING:
@@ -77,10 +77,15 @@ def _operation_fields(response: type[Struct]) -> tuple[_OperationFields, ...]:
 
 
 def handle_allowed(
-    authorizer: Authorizer, broker: Broker, route: Route, context: RequestContext, request: Any
+    authorizer: Authorizer,
+    broker: Broker,
+    route: Route,
+    context: RequestContext,
+    handle: Callable[[Any], HandlerResult],
+    request: Any,
 ) -> Work[HandlerResult]:
-    """Have the handler of `route` handle what the client may do."""
-    return Authorization(authorizer, broker, route, context).handle(request, partial(route.handle, broker, context))
+    """Give `handle` the part of a request that the client may do."""
+    return Authorization(authorizer, broker, route, context).handle(request, handle)
 
 
 class Authorization:
@@ -151,6 +156,7 @@ class Authorization:
 
     def _require(self, operation: Operation, resource: Resource) -> None:
         if self._is_refused(operation, resource):
+            log_denial(self._context, operation, resource)
             raise KafkaError(_ERRORS[resource.type])
 
     # -- the request
@@ -178,6 +184,8 @@ class Authorization:
             resources = [self._resource_of(check, element) for element in part]
             named = {resource for resource in resources if resource is not None}
             without = self._authorizer.refused(self._context, check.operation, named) if named else ()
+            for denied in without:
+                log_denial(self._context, check.operation, denied)
             for element, resource in zip(part, resources, strict=True):
                 if resource is not None and resource in without:
                     refused.setdefault(resource.type, []).append(element)

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Collection
 from enum import IntEnum
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
+from klamm.kproto.apis import APIS
+
 if TYPE_CHECKING:
     from klamm.request import RequestContext
     from klamm.server.broker import Broker
+
+log = logging.getLogger("klamm.authorizer")
 
 
 class Operation(IntEnum):
@@ -66,3 +71,21 @@ class Authorizer(Protocol):
 def authorizer_of(broker: Broker) -> Authorizer | None:
     """None if everything is allowed."""
     return None if broker.policies is None else broker.policies.authorizer
+
+
+def log_denial(context: RequestContext, operation: Operation, resource: Resource) -> None:
+    """Log that a request is refused, in the form of Kafka's authorizer log, for which people search."""
+    if log.isEnabledFor(logging.INFO):
+        log.info(
+            "Principal = %s is Denied operation = %s from host = %s on resource = %s:LITERAL:%s for request = %s",
+            _one_line(context.principal),
+            operation.name,
+            context.client_host,
+            resource.type.name.title().replace("_", ""),
+            _one_line(resource.name),
+            APIS[context.api_key].name if context.api_key in APIS else "HTTP",
+        )
+
+
+def _one_line(text: str) -> str:
+    return text if text.isprintable() else repr(text)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from klamm.server.security.permissions import CLUSTER, Operation, Resource, ResourceType, authorizer_of
+from klamm.server.security.permissions import CLUSTER, Operation, Resource, ResourceType, authorizer_of, log_denial
 
 if TYPE_CHECKING:
     from klamm.request import RequestContext
@@ -23,12 +23,22 @@ def refused_topics(
     return [name for name in names if _topic(name) in refused]
 
 
+def denied_topics(
+    broker: Broker, context: RequestContext, operation: Operation, names: Collection[str]
+) -> Collection[str]:
+    """The same for topics that the client has asked for, and gets an error for: each is logged."""
+    denied = refused_topics(broker, context, operation, names)
+    for name in denied:
+        log_denial(context, operation, _topic(name))
+    return denied
+
+
 def uncreatable_topics(broker: Broker, context: RequestContext, names: Collection[str]) -> Collection[str]:
     """Those of the topics that the client may not create. The permission on the cluster suffices for all."""
     authorizer = authorizer_of(broker)
     if authorizer is None or not authorizer.refused(context, Operation.CREATE, (CLUSTER,)):
         return ()
-    return refused_topics(broker, context, Operation.CREATE, names)
+    return denied_topics(broker, context, Operation.CREATE, names)
 
 
 def _topic(name: str) -> Resource:
