@@ -56,6 +56,8 @@ class BrokerConfig:
         """The cluster id for formatting, from CLUSTER_ID; None if it is not set."""
         self.scram_users: Mapping[tuple[str, str], str] = {}
         """(mechanism, user) -> password, for formatting, from the variables of Bitnami's image."""
+        self.has_added_listener = False
+        """Whether the last of `listeners` is the one for controllers that a single node gets by itself."""
         for key in self._keys.values():
             if key.default is REQUIRED and key.name not in self._settings:
                 raise ConfigError(key.name, None, "a value, as there is no default")
@@ -99,7 +101,7 @@ class BrokerConfig:
         if exists is not None:
             loading.keep_split_directories(exists)
         config = cls(loading.settings, loading.warnings, environment.cluster_id_from(environ))
-        config.scram_users = scram_users
+        config.scram_users, config.has_added_listener = scram_users, loading.has_added_listener
         return config
 
     def get(self, name: str, listener: str = "") -> Value | None:
@@ -260,6 +262,7 @@ class _Loading:
     def __init__(self) -> None:
         self.settings: dict[str, Setting] = {}
         self.warnings: list[str] = []
+        self.has_added_listener = False
         self._given_paths: dict[str, str] = {}
 
     def add(self, name: str, text: str, origin: Origin) -> None:
@@ -298,6 +301,7 @@ class _Loading:
         for name, text in profiles.single_node(given).items():
             origin = self.settings[name].origin if name in given else Origin(PROFILE, "single node")
             self.add(name, text, origin)
+            self.has_added_listener |= name == LISTENERS
         if host is not None or port is not None:
             given = self._texts()
             given.setdefault(LISTENERS, f"PLAINTEXT://{profiles.DEFAULT_HOST}:{profiles.DEFAULT_PORT}")

@@ -43,7 +43,7 @@ def single_node(given: Mapping[str, str]) -> dict[str, str]:
 
     Kafka requires process.roles. Without it klamm starts a combined broker and controller, with the controller listener
     on a free port of the loopback interface. If `listeners` or the protocol map are given without this listener, the
-    result has them with the listener appended.
+    result has them with the listener appended. Beside a protected listener, `NodeListeners` does not open it.
     """
     if "process.roles" in given:
         return {}

@@ -11,6 +11,7 @@ from klamm.kproto import apis
 from klamm.log.disk import RealDisk
 from klamm.metadata.image.cluster import Endpoint
 from klamm.metadata.image.image import BROKER_RESOURCE
+from klamm.server.config.addresses import address_text
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listeners import LISTENERS, PLAINTEXT, SECURITY_PROTOCOLS, parse_listeners
 from klamm.server.config.listeners import Endpoint as ConfiguredEndpoint
@@ -125,11 +126,28 @@ class NodeListeners:
         """
         ports = {}
         for endpoint in self._broker.config.listeners.controller:
-            if with_fixed_ports is (endpoint.port != 0):
+            if with_fixed_ports is (endpoint.port != 0) and not self._would_be_a_way_in(endpoint):
                 listener = self._new(endpoint, apis.CONTROLLER)
                 self._controllers.append(listener)
                 ports[endpoint.name] = await listener.start(endpoint.host, endpoint.port)
+                self._log_port(endpoint, ports[endpoint.name])
         return ports
+
+    def _would_be_a_way_in(self, endpoint: ConfiguredEndpoint) -> bool:
+        """Whether a listener that the user has not asked for would serve those whom another listener refuses."""
+        config = self._broker.config
+        is_added = config.has_added_listener and endpoint == config.listeners.controller[-1]
+        return is_added and not endpoint.security_protocol.startswith("SASL_") and self._is_protected
+
+    @property
+    def _is_protected(self) -> bool:
+        return any(each.security_protocol != PLAINTEXT for each in self._broker.config.listeners.broker)
+
+    def _log_port(self, endpoint: ConfiguredEndpoint, port: int) -> None:
+        """Those who protect a listener want to know all ports."""
+        if self._is_protected:
+            address = address_text(endpoint.host or "0.0.0.0", port)
+            log.info("listener %s: %s with %s", endpoint.name, address, endpoint.security_protocol)
 
     async def bind_for_clients(self) -> list[Endpoint]:
         """Bind all listeners for clients. Returns the endpoints to register. Raises OSError."""
@@ -139,6 +157,7 @@ class NodeListeners:
         for endpoint in configured.broker:
             listener = self._brokers[endpoint] = self._new(endpoint, apis.BROKER)
             port = await listener.start(endpoint.host, endpoint.port, is_serving=False)
+            self._log_port(endpoint, port)
             registered = _registered(advertised.get(endpoint.name, endpoint), endpoint, port)
             if configured.is_open_to_all(endpoint) and has_other_machines(self._broker.config):
                 registered = registered._replace(host=await machine_name())

@@ -231,3 +231,18 @@ async def test_signed_tokens_of_an_issuer(tmp_path: Path) -> None:
         assert not await is_served(node, expired)
     async with broker(**settings, **{"sasl.oauthbearer.allow.unverified.audience": "true"}) as node:
         assert await is_served(node, token(aud="other"))
+
+
+@pytest.mark.parametrize(
+    ("settings", "names"),
+    [
+        ({}, ["SASL_PLAINTEXT"]),
+        ({"listener.security.protocol.map": "SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"}, ["SASL_PLAINTEXT"]),
+        ({"listeners": "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0"}, ["PLAINTEXT", "SASL_PLAINTEXT"]),
+        ({"listeners": "SASL_PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"}, ["CONTROLLER", "SASL_PLAINTEXT"]),
+        ({"listeners": "PLAINTEXT://127.0.0.1:0"}, ["CONTROLLER", "PLAINTEXT"]),
+    ],
+)
+async def test_beside_a_protected_listener_are_only_those_that_the_user_has_named(settings, names):
+    async with broker(**settings) as node:
+        assert [listener.name for listener in node.broker.listeners.all] == names
