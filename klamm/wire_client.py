@@ -5,7 +5,8 @@ from __future__ import annotations
 import socket
 import struct
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Self, TypeVar
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from klamm.kproto import errors
 from klamm.kproto.apis import API_VERSIONS, APIS
@@ -16,6 +17,8 @@ from klamm.kproto.schema import Message
 if TYPE_CHECKING:
     import ssl
     from types import TracebackType
+
+    from klamm.sasl_login import Login
 
 R = TypeVar("R", bound=Message)
 
@@ -98,6 +101,17 @@ class WireClient:
             message = f"{api.name} requires a version from {api.low} to {newest}; the broker {has}"
             raise KafkaError(errors.UNSUPPORTED_VERSION, message)
         return self.ask(request, min(high, newest), response)
+
+    def authenticate(self, login: Login) -> None:
+        """Authenticate a new connection. Raises KafkaError if the broker refuses the credentials."""
+        from klamm.kproto.catalog import message_class
+
+        async def ask(request: Message, version: int) -> Any:
+            name = type(request).__schema__.name.removesuffix("Request")
+            return self.ask(request, version, message_class(f"{name}Response"))
+
+        with suppress(StopIteration):
+            login.authenticate(ask).send(None)  # it waits for nothing else than `ask`
 
     def versions(self) -> Mapping[int, tuple[int, int]]:
         """API key -> the versions that the broker supports. The first call requests them."""

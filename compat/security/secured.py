@@ -14,7 +14,7 @@ from compat.ports import free_port
 from compat.targets import KafkaTarget, KlammTarget
 from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsResponse
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
-from klamm.presets.preset import USER, USERS, Preset, beside, parse_kinds, preset
+from klamm.presets.preset import USER, USERS, Preset, parse_kinds, preset
 from klamm.presets.snippets import librdkafka, properties
 from klamm.presets.users import scram_credentials
 from klamm.seams import SystemEntropy
@@ -74,14 +74,26 @@ def secured(
     chosen = preset(parse_kinds(kinds), folder / "secure", "127.0.0.1", port)
     settings = target.properties if isinstance(target, KafkaTarget) else target.overrides
     listeners = f"{settings['listeners']},{chosen.settings['listeners']}"
-    settings.update({**beside(chosen, ""), "listeners": listeners, **more})
+    # The target's own listeners stay open, for the set-up below.
+    protocols = f"PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,{chosen.protocol}:{chosen.protocol}"
+    settings.update(chosen.settings)
+    if "super.users" in chosen.settings:
+        settings["super.users"] += ";User:ANONYMOUS"
+    settings.update(
+        {
+            "listeners": listeners,
+            "listener.security.protocol.map": protocols,
+            "inter.broker.listener.name": "PLAINTEXT",
+            **more,
+        }
+    )
     if isinstance(target, KafkaTarget) and (url := chosen.settings.get("sasl.oauthbearer.jwks.endpoint.url")):
         target.allow_key_set(url)
     target.start()
     try:
         with WireClient(target.bootstrap) as client:
             if chosen.scram_users:
-                client.ask(scram_credentials(SystemEntropy(), chosen), 0, AlterUserScramCredentialsResponse)
+                client.ask(scram_credentials(SystemEntropy()), 0, AlterUserScramCredentialsResponse)
             topic = CreateTopicsRequest.CreatableTopic
             rows = [
                 topic(name=f"t{number}", num_partitions=1, replication_factor=1, assignments=[], configs=[])

@@ -8,9 +8,7 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Mapping
 
-    from klamm.kproto.schema import Message
     from klamm.sasl_login import Login
-    from klamm.wire_client import WireClient
 
 _PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 _PROTOCOL, _MECHANISM, _JAAS = "security.protocol", "sasl.mechanism", "sasl.jaas.config"
@@ -83,17 +81,3 @@ def _login(settings: Mapping[str, str]) -> Login:
         return SaslLogin(mechanism, options.get("username", ""), options.get("password", ""), is_token=is_token)
     except ValueError:
         raise ConfigError(_MECHANISM, mechanism, "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER") from None
-
-
-def authenticate(login: Login, connection: WireClient) -> None:
-    """Authenticate a new connection. Raises KafkaError if the broker refuses the credentials."""
-    from klamm.kproto.catalog import message_class
-
-    async def ask(request: Message, version: int) -> Any:
-        name = type(request).__schema__.name.removesuffix("Request")
-        return connection.ask(request, version, message_class(f"{name}Response"))
-
-    try:
-        login.authenticate(ask).send(None)  # it waits for nothing else than `ask`
-    except StopIteration:
-        return

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, Self, TypeVar
 
-from klamm.cli.client_access import OPEN, access_from, authenticate, read_settings
+from klamm.cli.client_access import OPEN, access_from, read_settings
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
@@ -186,7 +186,7 @@ class ClusterClient:
         connection = WireClient(address_text(*address), self._timeout_s, self._client_id, self._access.tls)
         try:
             if self._access.login is not None:
-                authenticate(self._access.login, connection)
+                connection.authenticate(self._access.login)
             connection.versions()
         except BaseException:
             connection.close()

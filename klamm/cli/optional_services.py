@@ -6,6 +6,7 @@ A further service is a class with the interface `HttpService` and a row in `SERV
 from __future__ import annotations
 
 import argparse
+import os
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -17,7 +18,6 @@ if TYPE_CHECKING:
     from klamm.seams import Network
     from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
-    from klamm.server.config.local_cluster import LocalNode
     from klamm.server.http_services import HttpPort, HttpService
     from klamm.server.security.http_access import HttpAccess
     from klamm.server.service import Service
@@ -35,6 +35,11 @@ class Surroundings(NamedTuple):
     is_console_remote: bool
     access: HttpAccess | None
 
+    @property
+    def own_headers(self) -> Mapping[str, str]:
+        """Those that identify this node to the services of others."""
+        return {} if self.access is None else self.access.own_headers
+
 
 class ServiceRow(NamedTuple):
     """`name`: the flag, and the key in the ready file. `home`: the path of the address in the ready file."""
@@ -49,7 +54,7 @@ class ServiceRow(NamedTuple):
 def _new_registry(surroundings: Surroundings) -> HttpService:
     from klamm.registry.service import RegistryService
 
-    return RegistryService(surroundings.broker, surroundings.network, surroundings.registries)
+    return RegistryService(surroundings.broker, surroundings.network, surroundings.registries, surroundings.own_headers)
 
 
 def _new_rest(surroundings: Surroundings) -> HttpService:
@@ -68,15 +73,14 @@ def _new_metrics(surroundings: Surroundings) -> HttpService:
 def _new_console(surroundings: Surroundings) -> HttpService:
     from klamm.console.service import ConsoleService
 
-    registry = surroundings.services.get("registry")
     return ConsoleService(
         surroundings.broker,
         surroundings.network,
-        None if registry is None else registry.respond,
+        surroundings.services.get("registry"),
         surroundings.consoles,
         is_remote=surroundings.is_console_remote,
         asks_users=surroundings.access is not None and surroundings.access.asks_users,
-        own_authorization="" if surroundings.access is None else surroundings.access.own_authorization,
+        own_headers=surroundings.own_headers,
     )
 
 
@@ -158,12 +162,15 @@ class OptionalServices:
 
 def _protected(broker: Broker, network: Network) -> tuple[HttpAccess | None, Network]:
     """What protects the services of a broker, and the network for requests between them. Raises ConfigError."""
-    listener = broker.config.listeners.broker[0]
+    from klamm.server.http_services import http_listener
+    from klamm.server.security.node_secret import secret_from
+
+    listener = http_listener(broker.config)
     if listener.security_protocol == "PLAINTEXT" and broker.policies is None:
         return None, network
     from klamm.server.security.http_access import HttpAccess
 
-    access = HttpAccess(broker)
+    access = HttpAccess(broker, secret_from(os.environ))
     if access.tls is not None:
         from klamm.seams import TlsClientNetwork
         from klamm.server.security.tls.context import client_context
@@ -179,21 +186,21 @@ class ClusterServices:
     def __init__(
         self,
         args: argparse.Namespace,
-        brokers: Sequence[LocalNode],
+        brokers: Mapping[int, Address],
         free_ports: Callable[[int], list[int]],
         *,
         is_encrypted: bool,
     ) -> None:
-        """`is_encrypted`: clients connect to the brokers with TLS, and so to the services."""
+        """`brokers`: their listeners for clients, by id. `is_encrypted`: these have TLS, and so the services."""
         self._scheme = "https" if is_encrypted else "http"
         self._is_console_remote: bool = args.console_remote
-        ports = _ports(args, [node.port for node in brokers], len(brokers))
+        ports = _ports(args, [each.port for each in brokers.values()], len(brokers))
         first = ports.own | ({} if ports.shared is None else {SHARED: ports.shared})
         free = iter(free_ports(len(brokers) * list(first.values()).count(0)))
         self._addresses: dict[str, dict[int, Address]] = {
             name: {
-                node.node_id: Address(node.host, port + index if port else next(free))
-                for index, node in enumerate(brokers)
+                node_id: Address(listener.host, port + index if port else next(free))
+                for index, (node_id, listener) in enumerate(brokers.items())
             }
             for name, port in first.items()
         }

@@ -13,6 +13,7 @@ import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from klamm.cli.client_access import OPEN, Access
 from klamm.cli.cluster_client import Unreachable
 from klamm.cli.cluster_facts import CONTROLLER, describe_cluster
 
@@ -41,12 +42,12 @@ class Health(NamedTuple):
 HealthCheck = Callable[[], Awaitable[Health]]
 
 
-async def check_health(brokers: Sequence[Address]) -> Health:
+async def check_health(brokers: Sequence[Address], access: Access = OPEN) -> Health:
     """Ask every broker: one may not know yet what another knows."""
     health = Health("", -1, {})
     for address in brokers:
         try:
-            state = await describe_cluster([address], _RESPONSE_TIMEOUT_MS)
+            state = await describe_cluster([address], _RESPONSE_TIMEOUT_MS, access)
         except Unreachable as error:
             return Health(str(error), -1, {})
         quorum = state.quorum

@@ -12,7 +12,7 @@ from klamm.server.config.values import ConfigError
 
 
 class Sources(NamedTuple):
-    """The arguments of `BrokerConfig.load`, with config providers resolved. `names`: all settings with a value.
+    """The arguments of `BrokerConfig.load`, with config providers resolved. `texts`: all settings, unresolved.
 
     `references`: the settings of the file as they are written, if there are config providers.
     """
@@ -20,7 +20,7 @@ class Sources(NamedTuple):
     properties: Sequence[Property]
     environ: Mapping[str, str]
     overrides: Mapping[str, str]
-    names: frozenset[str]
+    texts: Mapping[str, str]
     references: Mapping[str, str] = {}
 
 
@@ -42,9 +42,8 @@ def read_sources(config_file: str | None, environ: Mapping[str, str], override: 
     texts = {p.name: p.value for p in properties}
     texts |= {variable.name: variable.value for variable in settings_from(environ)}
     texts |= overrides
-    names = frozenset(texts)
     if not texts.get("config.providers", "").strip():
-        return Sources(properties, environ, overrides, names)
+        return Sources(properties, environ, overrides, texts)
     from klamm.cli.config_providers import ConfigProviders
 
     providers = ConfigProviders(texts, environ)
@@ -52,6 +51,6 @@ def read_sources(config_file: str | None, environ: Mapping[str, str], override: 
         [p._replace(value=providers.resolve(p.name, p.value)) for p in properties],
         {**environ, **{v.variable: escape_value(providers.resolve(v.name, v.value)) for v in settings_from(environ)}},
         {name: providers.resolve(name, text) for name, text in overrides.items()},
-        names,
+        texts,
         {p.name: p.value for p in properties},
     )

@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import errno
 import gc
+import json
 import logging
 import os
 import signal
@@ -14,7 +15,7 @@ import sys
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from klamm.cli.node_process import LEAVE
+from klamm.cli.node_process import LEAVE, OVERRIDES_VARIABLE
 from klamm.cli.optional_services import OptionalServices, add_service_arguments
 from klamm.cli.parent_pipe import OPTION, STANDARD_INPUT, call_when_closed, check_standard_input
 from klamm.cli.ready_file import prepare_ready_file, write_ready
@@ -90,6 +91,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--secure-dir", metavar="DIR", default="klamm-secure", help="the certificates (default: ./klamm-secure)"
     )
+    parser.add_argument("--secure-users", metavar="DIR", help=argparse.SUPPRESS)
     parser.add_argument("--end-with", type=int, metavar="FD", help=argparse.SUPPRESS)
     parser.add_argument(
         "--ready-file",
@@ -141,6 +143,8 @@ def run(args: argparse.Namespace) -> int:
             name = "--controllers" if args.controllers else "--restart"
             print(f"klamm: {name} requires --brokers", file=sys.stderr)
             return 1
+        if args.end_with is not None and OVERRIDES_VARIABLE in os.environ:
+            args.override += [f"{name}={text}" for name, text in json.loads(os.environ.pop(OVERRIDES_VARIABLE)).items()]
         if args.secure is not None:
             from klamm.cli.secure.start import preset_of
 
@@ -185,7 +189,7 @@ def load_config(
         overrides["log.dirs"] = MEMORY_DIRECTORY
     elif args.data_dir:
         overrides["log.dirs"] = Paths.of(args.data_dir)
-    elif not sources.names & {"log.dirs", "log.dir"}:
+    elif not sources.texts.keys() & {"log.dirs", "log.dir"}:
         overrides["log.dirs"] = DEFAULT_DATA_DIR
     return BrokerConfig.load(
         profile=args.profile,
@@ -254,6 +258,10 @@ async def _run_node(args: argparse.Namespace, config: BrokerConfig, kept: KeptPo
         from klamm.cli.secure.start import introduce
 
         await introduce(node, args.preset, args)
+    elif args.secure_users is not None:
+        from klamm.presets.users import create_users
+
+        await create_users(node.broker, args.secure_users)
     # Everything allocated so far stays: exclude it from garbage collection.
     gc.collect()
     gc.freeze()

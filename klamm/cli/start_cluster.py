@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
+import json
 import os
 import shutil
 import sys
@@ -12,6 +13,7 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from klamm.cli.client_access import OPEN, Access
 from klamm.cli.cluster_directories import (
     STATE_FILE,
     ClusterNode,
@@ -22,6 +24,7 @@ from klamm.cli.cluster_directories import (
     locked,
     plan_nodes,
 )
+from klamm.cli.node_process import OVERRIDES_VARIABLE
 from klamm.cli.optional_services import ClusterServices
 from klamm.cli.parent_pipe import STANDARD_INPUT, call_when_closed
 from klamm.cli.ready_file import write_ready
@@ -31,16 +34,20 @@ from klamm.cli.supervisor import Supervisor
 from klamm.kproto.uuids import uuid_text
 from klamm.seams import SystemEntropy
 from klamm.server.config.addresses import Address
+from klamm.server.config.broker_config import parse_overrides
 from klamm.server.config.environment import cluster_id_from
 from klamm.server.config.profiles import DEFAULT_HOST, DEFAULT_PORT
+from klamm.server.security import node_secret
 
 if TYPE_CHECKING:
     from klamm.cli.secure.cluster import SecureCluster
+    from klamm.server.config.local_cluster import LocalNode
 
 
 def run_cluster(args: argparse.Namespace, environ: Mapping[str, str], default_directory: str) -> int:
     """Prepare the nodes and run them until a signal. Raises the errors of `plan_nodes` and `create_nodes`."""
     sources = read_sources(args.config, environ, args.override)
+    secret = node_secret.secret_from(environ) or node_secret.new_secret(SystemEntropy())
     directory = tempfile.mkdtemp(prefix="klamm-") if args.memory else args.data_dir or default_directory
     try:
         secure = None
@@ -63,7 +70,8 @@ def run_cluster(args: argparse.Namespace, environ: Mapping[str, str], default_di
         )
         plan = plan_nodes(options)
         with locked(directory):
-            return _run(args, environ, directory, create_nodes(options, plan, cluster_id_from(environ)), secure)
+            nodes = create_nodes(options, plan, cluster_id_from(environ))
+            return _run(args, {**environ, node_secret.VARIABLE: secret}, sources.texts, directory, nodes, secure)
     finally:
         if args.memory:
             shutil.rmtree(directory, ignore_errors=True)
@@ -72,6 +80,7 @@ def run_cluster(args: argparse.Namespace, environ: Mapping[str, str], default_di
 def _run(
     args: argparse.Namespace,
     environ: Mapping[str, str],
+    given: Mapping[str, str],
     directory: str,
     nodes: Sequence[ClusterNode],
     secure: SecureCluster | None,
@@ -80,33 +89,42 @@ def _run(
 
     state_file = os.path.join(directory, STATE_FILE)
     _remove(state_file)  # left by a killed process
-    brokers = [Address(node.host, node.port) for node, _ in nodes if node.port]
+    secret = environ[node_secret.VARIABLE]
+    brokers = {node.node_id: Address(node.host, node.port) for node, _ in nodes if node.port}
+    access = OPEN if secure is None else Access(login=node_secret.node_login(secret))
     cluster_id = cluster_id_from(environ) or uuid_text(SystemEntropy().uuid()) if args.memory else None
     known_id = cluster_id or cluster_id_of(nodes[0])
-    is_encrypted = secure is not None and secure.is_encrypted
-    services = ClusterServices(args, [node for node, _ in nodes if node.port], free_ports, is_encrypted=is_encrypted)
+    if cluster_id is not None:  # with --memory, the nodes have no formatted directories with a common cluster id
+        environ = {**environ, "CLUSTER_ID": cluster_id}
+    is_encrypted = secure is not None and secure.preset.files is not None
+    listeners = brokers if secure is None else secure.addresses
+    services = ClusterServices(args, listeners, free_ports, is_encrypted=is_encrypted)
 
     def write_state(ready: Mapping[str, Any]) -> None:
         ready = {**ready, "cluster_id": known_id, **services.addresses()}
-        write_ready(state_file, {"pid": os.getpid(), **ready})
-        if secure is not None:  # other klamm commands on this machine need no password
+        if secure is not None:
             ready = secure.with_addresses(ready)
-            secure.introduce(ready["bootstrap_servers"], [node for node, _ in nodes])
+            secure.introduce(ready["bootstrap_servers"])
+        write_ready(state_file, {"pid": os.getpid(), **ready})
         if args.ready_file:
             write_ready(args.ready_file, ready)
 
+    def command(node: ClusterNode, ready_file: str, pipe: int) -> list[str]:
+        words = command_of(args, node, ready_file, pipe) + services.arguments(node.node.node_id)
+        creates_users = secure is not None and secure.preset.scram_users and node is nodes[0]
+        return [*words, f"--secure-users={directory}"] if creates_users else words
+
+    def environment(node: ClusterNode) -> dict[str, str]:
+        return {**environ, OVERRIDES_VARIABLE: json.dumps(overrides_of(args, node.node, secret, given, secure))}
+
     supervisor = Supervisor(
         nodes,
-        lambda node, ready_file, pipe: (
-            command_of(args, node, ready_file, pipe, {} if secure is None else secure.overrides(node.node))
-            + services.arguments(node.node.node_id)
-        ),
+        command,
         restart=args.restart,
-        # With --memory, the nodes have no formatted directories with a common cluster id.
-        environment=environ if cluster_id is None else {**environ, "CLUSTER_ID": cluster_id},
+        environment=environment,
         on_change=write_state,
         is_json=args.log_format == "json",
-        check_health=None if args.memory else lambda: check_health(brokers),
+        check_health=None if args.memory else lambda: check_health(list(brokers.values()), access),
     )
     try:
         with asyncio.Runner(loop_factory=new_event_loop) as runner:
@@ -128,19 +146,22 @@ def _remove(path: str) -> None:
         os.remove(path)
 
 
-def command_of(
-    args: argparse.Namespace, node: ClusterNode, ready_file: str, pipe: int, settings: Mapping[str, str] | None = None
-) -> list[str]:
-    """The command line of one node. `settings`: more than its file has."""
+def command_of(args: argparse.Namespace, node: ClusterNode, ready_file: str, pipe: int) -> list[str]:
+    """The command line of one node."""
     # -P: a module in the user's folder must not replace one of Python's.
     command = [sys.executable, "-P", "-m", "klamm", "start", "--config", node.settings_file, "--profile", args.profile]
     command += ["--ready-file", ready_file, "--log-format", args.log_format, "--log-level", args.log_level]
     command += ["--end-with", str(pipe)]
     # In the file, a comma in the path would separate two directories.
     command.append("--memory" if args.memory else f"--data-dir={node.log_directory}")
-    before, after = (
-        [f"{name}={value}" for name, value in given.items()] for given in (settings or {}, node.node.overrides)
-    )
-    for override in (*before, *args.override, *after):
-        command += ["--override", override]
     return command
+
+
+def overrides_of(
+    args: argparse.Namespace, node: LocalNode, secret: str, given: Mapping[str, str], secure: SecureCluster | None
+) -> dict[str, str]:
+    """The settings of a node above those of its file and its variables. `given`: all of the user's."""
+    own = {**parse_overrides(args.override), **node.overrides}
+    if secure is not None:
+        return secure.overrides(node, secret, given, own)
+    return own | node_secret.for_quorum(secret, given)

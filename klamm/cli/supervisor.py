@@ -41,7 +41,7 @@ class Supervisor:
         command: Command,
         *,
         restart: bool = False,
-        environment: Mapping[str, str] | None = None,
+        environment: Callable[[ClusterNode], Mapping[str, str]] | None = None,
         on_change: Callable[[Mapping[str, Any]], None] | None = None,
         is_json: bool = False,
         output: TextIO | None = None,
@@ -195,7 +195,7 @@ class Supervisor:
             stderr=asyncio.subprocess.STDOUT,
             pass_fds=(self._pipe[0],),
             start_new_session=True,  # Ctrl-C goes to the supervisor only, which forwards it
-            env=None if self._environment is None else dict(self._environment),
+            env=None if self._environment is None else self._environment(node.node),
         )
         if self._stopping.is_set():
             node.send(signal.SIGTERM)

@@ -52,7 +52,7 @@ class Activity:
     def stream(self, stream: EventStream, parameters: Parameters, test: Test | None) -> Work[None]:
         """Send rows until the client leaves."""
         tail = Tail(
-            self._cluster,
+            self._cluster.for_user(parameters.request),
             self._reader,
             self._schemas,
             self._observer,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl
 
 from klamm.console.activity import Activity
@@ -16,7 +16,7 @@ from klamm.console.errors import ConsoleError, from_kafka
 from klamm.console.event_stream import EventStream, streamed
 from klamm.console.group_changes import GroupChanges
 from klamm.console.groups import Groups
-from klamm.console.guard import JSON_TYPE, error_response
+from klamm.console.guard import JSON_TYPE, error_response, for_registry
 from klamm.console.live import WATCHED_MAX, Watched, keep_up_to_date
 from klamm.console.overview import overview
 from klamm.console.parameters import Parameters, body_of, query_of
@@ -44,8 +44,6 @@ if TYPE_CHECKING:
 
 Operation = Callable[[Parameters], Any]
 """Returns a JSON value, or the work for one."""
-
-_REGISTRY: Final = "/api/registry/"
 
 
 class ConsoleApi:
@@ -111,8 +109,10 @@ class ConsoleApi:
         if not path.startswith("/api/"):
             return page_response(request)
         try:
-            if path.startswith(_REGISTRY):
-                return self._ask_registry(request)
+            if (inner := for_registry(request)) is not None:
+                if self._registry is None:
+                    raise ConsoleError(404, "there is no Schema Registry; start klamm with --registry")
+                return self._registry(inner)
             if request.method == "POST":
                 operation = self._changes.get(path)
                 changing = None if operation is None else partial(self._change, operation)
@@ -151,13 +151,6 @@ class ConsoleApi:
         finally:
             self._topics.outdate()
 
-    def _ask_registry(self, request: Request) -> Response | Reply[Response]:
-        """The Schema Registry's own API, for the pages: they can only send requests to the console."""
-        if self._registry is None:
-            raise ConsoleError(404, "there is no Schema Registry; start klamm with --registry")
-        headers = {name: value for name, value in request.headers.items() if name in ("accept", "content-type")}
-        return self._registry(request._replace(path=request.path[len(_REGISTRY) - 1 :], headers=headers))
-
     # -- streams
 
     def _live(self, stream: EventStream, request: Request) -> Work[None]:
@@ -166,14 +159,15 @@ class ConsoleApi:
         if not 0 < len(paths) <= WATCHED_MAX:
             raise ConsoleError(400, f"watch must be given once to {WATCHED_MAX} times, each with a path of this API")
         every_ms = query_of(request).number("every", 2000, 250, 60_000)
-        return (yield from keep_up_to_date(self.cluster, stream, [self._watched(path) for path in paths], every_ms))
+        watched = [self._watched(path, request) for path in paths]
+        return (yield from keep_up_to_date(self.cluster, stream, watched, every_ms))
 
-    def _watched(self, address: str) -> Watched:
+    def _watched(self, address: str, request: Request) -> Watched:
         path, _, query = address.partition("?")
         operation = self._reads.get(path)
         if operation is None:
             raise ConsoleError(400, f"{path} cannot be watched")
-        parameters = Parameters(dict(reversed(parse_qsl(query, keep_blank_values=True))))
+        parameters = Parameters(dict(reversed(parse_qsl(query, keep_blank_values=True))), request)
         observes = path == "/api/connections"
         return Watched(
             lambda: _executed(operation, parameters),

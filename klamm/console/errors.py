@@ -21,7 +21,8 @@ class ConsoleError(Exception):
 def refused(code: int, message: str | None = None) -> ConsoleError:
     """The error for a code of Kafka. Without a message it gets Kafka's description."""
     info = errors.info(code)
-    return ConsoleError(409, f"{message or info.message} ({info.name})")
+    status = 403 if code == errors.TOPIC_AUTHORIZATION_FAILED else 409
+    return ConsoleError(status, f"{message or info.message} ({info.name})")
 
 
 def from_kafka(error: KafkaError) -> ConsoleError:

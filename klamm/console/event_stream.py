@@ -27,6 +27,7 @@ class StreamClosedError(Exception):
 class EventStream:
     def __init__(self, body: StreamedBody) -> None:
         self._body = body
+        body.error_text = lambda reason: _event("error", _json({"error": reason}))
 
     @property
     def is_open(self) -> bool:
@@ -34,19 +35,27 @@ class EventStream:
 
     def send(self, name: str, value: Any) -> None:
         """Raises StreamClosedError."""
-        self.send_text(name, json.dumps(value, ensure_ascii=False, separators=(",", ":")))
+        self.send_text(name, _json(value))
 
     def send_text(self, name: str, text: str) -> None:
         """Send JSON that is encoded already. Raises StreamClosedError."""
         if not self._body.is_open:
             raise StreamClosedError
-        self._body.write(f"event: {name}\ndata: {text}\n\n".encode("utf-8", "replace"))
+        self._body.write(_event(name, text).encode("utf-8", "replace"))
 
     def drained(self) -> Work[None]:
         """Wait until the client has read enough."""
         drained = self._body.drained()
         if drained is not None:
             yield drained
+
+
+def _json(value: Any) -> str:
+    return json.dumps(value, ensure_ascii=False, separators=(",", ":"))
+
+
+def _event(name: str, text: str) -> str:
+    return f"event: {name}\ndata: {text}\n\n"
 
 
 def streamed(steps: Steps, write: Callable[[EventStream], Work[None]]) -> Response:
@@ -58,8 +67,7 @@ def streamed(steps: Steps, write: Callable[[EventStream], Work[None]]) -> Respon
         except StreamClosedError:
             return
         except (ConsoleError, KafkaError) as error:
-            if stream.is_open:
-                stream.send("error", {"error": error.message})
+            body.fail(error.message or str(error))
         except Exception:
             log.exception("a stream of the console has failed")
         finally:

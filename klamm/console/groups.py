@@ -116,7 +116,7 @@ class Groups:
                         "member": owners.get(key),
                     }
                 )
-        yield from self._add_ages(rows)
+        yield from self._add_ages(self._cluster.for_user(parameters.request), rows)
         return {
             "id": group_id,
             "type": listed.group_type,
@@ -160,7 +160,7 @@ class Groups:
             if row.start_offset >= 0
         }
 
-    def _add_ages(self, rows: list[Json]) -> Work[None]:
+    def _add_ages(self, cluster: Cluster, rows: list[Json]) -> Work[None]:
         """For partitions with lag, how long ago the next record was written: the lag in time."""
         now_ms, looked_up = self._cluster.broker.clock.time_ms(), 0
         for row in rows:
@@ -170,7 +170,7 @@ class Groups:
                 topic = self._cluster.topic(row["topic"])
                 position = max(row["committed"], row["start"] or 0)
                 try:
-                    data = (yield from self._cluster.fetch(topic, row["partition"], position, 1)).data
+                    data = (yield from cluster.fetch(topic, row["partition"], position, 1)).data
                 except ConsoleError:
                     continue
                 batch = next(iter(batches(data)), None)

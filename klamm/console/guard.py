@@ -14,11 +14,21 @@ if TYPE_CHECKING:
     from klamm.reply import Reply
 
 JSON_TYPE: Final = "application/json"
+_REGISTRY: Final = "/api/registry"
 
 
 def error_response(status: int, message: str) -> Response:
     body = json.dumps({"error": message}, ensure_ascii=False).encode("utf-8", "replace")
     return Response(status, body, JSON_TYPE, [("Cache-Control", "no-store")])
+
+
+def for_registry(request: Request) -> Request | None:
+    """The request to the Schema Registry in one to `/api/registry/`: pages can only ask the console."""
+    if not request.path.startswith(f"{_REGISTRY}/"):
+        return None
+    kept = ("accept", "authorization", "content-type")
+    headers = {name: value for name, value in request.headers.items() if name in kept}
+    return request._replace(path=request.path.removeprefix(_REGISTRY), headers=headers)
 
 
 class Guard:

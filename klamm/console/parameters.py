@@ -18,8 +18,14 @@ if TYPE_CHECKING:
 class Parameters:
     """Those of a query or a JSON object. All methods raise ConsoleError for invalid values."""
 
-    def __init__(self, values: Mapping[str, Any]) -> None:
-        self._values = values
+    def __init__(self, values: Mapping[str, Any], request: Request | None = None) -> None:
+        self._values, self._request = values, request
+
+    @property
+    def request(self) -> Request:
+        """The request that they are from."""
+        assert self._request is not None
+        return self._request
 
     def get(self, name: str) -> Any:
         return self._values.get(name)
@@ -58,7 +64,7 @@ class Parameters:
 
 
 def query_of(request: Request) -> Parameters:
-    return Parameters(request.parameters())
+    return Parameters(request.parameters(), request)
 
 
 def body_of(request: Request) -> Parameters:
@@ -69,7 +75,7 @@ def body_of(request: Request) -> Parameters:
         raise ConsoleError(400, f"the body is not JSON: {error}") from None
     if not isinstance(value, dict):
         raise ConsoleError(400, "the body must be a JSON object")
-    return Parameters(value)
+    return Parameters(value, request)
 
 
 def time_of(text: str) -> int:

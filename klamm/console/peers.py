@@ -20,20 +20,16 @@ _TIMEOUT_MS: Final = 2000.0
 
 class Peers:
     def __init__(
-        self, addresses: Mapping[int, Address], network: Network, clock: Clock, authorization: str = ""
+        self, addresses: Mapping[int, Address], network: Network, clock: Clock, headers: Mapping[str, str] | None = None
     ) -> None:
-        """`addresses`: those of the other consoles, by broker. `authorization`: the header, if they ask for users."""
-        self._headers = {"authorization": authorization} if authorization else {}
+        """`addresses`: those of the other consoles, by broker. `headers`: those that identify this node."""
         self._addresses = addresses
-        self._client = HttpClient(network, clock, _TIMEOUT_MS)
+        self._client = HttpClient(network, clock, _TIMEOUT_MS, headers)
 
     def ask(self, path: str, query: str) -> Work[list[dict[str, Any]]]:
         """The responses of those that can be reached. `local` in the query keeps them from asking others in turn."""
         query = f"{query}&local=true" if query else "local=true"
-        sent = [
-            self._client.send(*address, Request("GET", path, query, self._headers))
-            for address in self._addresses.values()
-        ]
+        sent = [self._client.send(*address, Request("GET", path, query)) for address in self._addresses.values()]
         found = []
         for reply in sent:
             try:

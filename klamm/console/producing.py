@@ -36,7 +36,8 @@ class Producing:
 
     def produce(self, parameters: Parameters) -> Work[Json]:
         """Append a record, or several copies of it. `{{n}}` in them stands for the number of the copy."""
-        topic = self._cluster.topic(parameters.text("topic"))
+        cluster = self._cluster.for_user(parameters.request)
+        topic = cluster.topic(parameters.text("topic"))
         copies = parameters.number("copies", 1, 1, _COPIES_MAX)
         wanted = parameters.get("partition")
         if wanted not in (None, "") and parameters.number("partition") not in topic.partitions:
@@ -53,11 +54,11 @@ class Producing:
             batch = batches.setdefault(index, [])
             batch.append(Record(len(batch), timestamp, key, value, headers))
             if len(batch) == _BATCH_RECORDS or len(batch) * _size(batch[-1]) >= _BATCH_BYTES:
-                last = yield from self._append(topic, index, batches.pop(index))
+                last = yield from _append(cluster, topic, index, batches.pop(index))
             elif not number % 50:
                 yield
         for index, batch in batches.items():
-            last = yield from self._append(topic, index, batch)
+            last = yield from _append(cluster, topic, index, batch)
         return {"topic": topic.name, "count": copies, **last}
 
     def _partition(self, topic: TopicImage, key: bytes | None) -> int:
@@ -66,25 +67,6 @@ class Producing:
             return (murmur2(key) & 0x7FFFFFFF) % len(topic.partitions)
         self._next += 1
         return self._next % len(topic.partitions)
-
-    def _append(self, topic: TopicImage, index: int, records: list[Record]) -> Work[Json]:
-        data_class = ProduceRequest.TopicProduceData
-        batch = memoryview(bytearray(build_batch(records)))
-        data = data_class(
-            name=topic.name,
-            topic_id=topic.topic_id,
-            partition_data=[data_class.PartitionProduceData(index=index, records=batch)],
-        )
-        request = ProduceRequest(transactional_id=None, acks=-1, timeout_ms=_TIMEOUT_MS, topic_data=[data])
-        response = yield from self._cluster.ask(topic.partitions[index].leader, request)
-        result = response.responses[0].partition_responses[0]
-        if result.error_code in _TOO_LARGE and len(records) > 1:  # each record may still be allowed
-            middle = len(records) // 2
-            yield from self._append(topic, index, records[:middle])
-            rest = [record._replace(offset=number) for number, record in enumerate(records[middle:])]
-            return (yield from self._append(topic, index, rest))
-        check(result.error_code, result.error_message)
-        return {"partition": index, "offset": result.base_offset + len(records) - 1}
 
     def _headers(self, given: Any) -> Work[tuple[tuple[str, bytes | None], ...]]:
         if not isinstance(given, list):
@@ -131,6 +113,26 @@ class Producing:
             return b"\0" + schema_id.to_bytes(4, "big") + codec.write(json.loads(text), like)
         except (ValueError, RecursionError, TypeError) as error:
             raise ConsoleError(400, f"{name} does not match schema {schema_id}: {error}") from None
+
+
+def _append(cluster: Cluster, topic: TopicImage, index: int, records: list[Record]) -> Work[Json]:
+    data_class = ProduceRequest.TopicProduceData
+    batch = memoryview(bytearray(build_batch(records)))
+    data = data_class(
+        name=topic.name,
+        topic_id=topic.topic_id,
+        partition_data=[data_class.PartitionProduceData(index=index, records=batch)],
+    )
+    request = ProduceRequest(transactional_id=None, acks=-1, timeout_ms=_TIMEOUT_MS, topic_data=[data])
+    response = yield from cluster.ask(topic.partitions[index].leader, request)
+    result = response.responses[0].partition_responses[0]
+    if result.error_code in _TOO_LARGE and len(records) > 1:  # each record may still be allowed
+        middle = len(records) // 2
+        yield from _append(cluster, topic, index, records[:middle])
+        rest = [record._replace(offset=number) for number, record in enumerate(records[middle:])]
+        return (yield from _append(cluster, topic, index, rest))
+    check(result.error_code, result.error_message)
+    return {"partition": index, "offset": result.base_offset + len(records) - 1}
 
 
 def _size(record: Record) -> int:

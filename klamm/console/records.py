@@ -65,14 +65,14 @@ class Records:
         """Records as one JSON document."""
         query = query_from(parameters, parameters.number("limit", 100, 1, LIMIT_MAX))
         rows: list[Json] = []
-        scan = Scan(self._cluster, self._reader, self._schemas, query, rows.extend)
+        scan = Scan(self._cluster.for_user(parameters.request), self._reader, self._schemas, query, rows.extend)
         yield from scan.run()
         return {"records": rows, "complete": scan.is_complete}
 
     def stream(self, stream: EventStream, parameters: Parameters) -> Work[None]:
         """Send records as they are found, with the progress; with `follow` also those that are appended later."""
         query = query_from(parameters, parameters.number("limit", 100, 1, LIMIT_MAX))
-        clock = self._cluster.broker.clock
+        cluster, clock = self._cluster.for_user(parameters.request), self._cluster.broker.clock
         sent_ms = 0.0
 
         def progress(done: int, total: int) -> Reply[None] | None:
@@ -84,12 +84,12 @@ class Records:
                 stream.send("progress", {"done": done, "total": total})
             return None
 
-        scan = Scan(self._cluster, self._reader, self._schemas, query, lambda rows: stream.send("rows", rows), progress)
+        scan = Scan(cluster, self._reader, self._schemas, query, lambda rows: stream.send("rows", rows), progress)
         yield from scan.run()
         stream.send("done", {"complete": scan.is_complete})
         if not parameters.flag("follow"):
             return
-        tail = Tail(self._cluster, self._reader, self._schemas, topic=query.topic, test=query.test)
+        tail = Tail(cluster, self._reader, self._schemas, topic=query.topic, test=query.test)
         yield from tail.begin({(query.topic, index): end for index, end in scan.ends.items()})
         while stream.is_open and query.topic in self._cluster.image.topics.by_name:
             news = yield from tail.news(_ROWS_PER_ROUND)
@@ -102,7 +102,8 @@ class Records:
     def one(self, parameters: Parameters) -> Work[Json]:
         """A whole record, with the bytes of its parts in base64."""
         topic, index = parameters.text("topic"), parameters.number("partition")
-        record, mark = yield from read_record(self._cluster, self._reader, topic, index, parameters.number("offset"))
+        cluster = self._cluster.for_user(parameters.request)
+        record, mark = yield from read_record(cluster, self._reader, topic, index, parameters.number("offset"))
         for data in (record.key, record.value):
             yield from shown_when_loaded(data, self._schemas)
         row = row_of(topic, index, record, self._schemas, is_whole=True)
@@ -121,7 +122,8 @@ class Records:
         query = query_from(parameters, parameters.number("limit", _EXPORT_MAX, 1, _EXPORT_MAX))._replace(is_whole=True)
         kind = parameters.text("format", "csv")
         content_type, head, formatted = export.writer(kind)
-        self._cluster.topic(query.topic)
+        cluster = self._cluster.for_user(parameters.request)
+        cluster.topic(query.topic)
 
         def begin(body: StreamedBody) -> None:
             def progress(done: int, total: int) -> Reply[None] | None:
@@ -143,7 +145,7 @@ class Records:
             def found(rows: list[Json]) -> None:
                 body.write(formatted(rows).encode("utf-8", "replace"))
 
-            scan = Scan(self._cluster, self._reader, self._schemas, query, found, progress)
+            scan = Scan(cluster, self._reader, self._schemas, query, found, progress)
             body.write(head.encode())
             steps.begin(work())
 

@@ -7,19 +7,20 @@ import socket
 import sys
 from typing import TYPE_CHECKING
 
-from klamm.console.guard import Guard, is_loopback
+from klamm.console.guard import Guard, for_registry, is_loopback
 from klamm.console.peers import Peers
 from klamm.console.remote_password import USER, RemotePassword
 from klamm.http.message import pipeline
 from klamm.kproto.uuids import uuid_text
 from klamm.log.io_thread import new_thread_io
 from klamm.server.http_services import HttpService
+from klamm.server.security.permissions import Operation, Resource, ResourceType
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from klamm.console.api import ConsoleApi
-    from klamm.http.message import Handler, Request, Response
+    from klamm.http.message import Request, Response
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.reply import Reply
     from klamm.seams import Network
@@ -31,10 +32,10 @@ log = logging.getLogger(__name__)
 
 
 class ConsoleService(HttpService):
-    """`registry`: the handler of the Schema Registry, if it runs. `others`: the consoles of other brokers, by id.
+    """`registry`: the Schema Registry, if it runs. `others`: the consoles of other brokers, by id.
 
     `is_remote`: whether other machines are served. `asks_users`: whether the port knows who its clients are.
-    `own_authorization`: the header for requests to other brokers.
+    `own_headers`: those that identify this node to other brokers.
     """
 
     title = "console"
@@ -44,21 +45,23 @@ class ConsoleService(HttpService):
         self,
         broker: Broker,
         network: Network,
-        registry: Handler | None = None,
+        registry: HttpService | None = None,
         others: Mapping[int, Address] | None = None,
         *,
         is_remote: bool = False,
         asks_users: bool = False,
-        own_authorization: str = "",
+        own_headers: Mapping[str, str] | None = None,
     ) -> None:
         addresses = {key: value for key, value in (others or {}).items() if key != broker.node_id}
-        peers = Peers(addresses, network, broker.clock, own_authorization)
+        peers = Peers(addresses, network, broker.clock, own_headers)
+        self._registry = registry
+        schemas = None if registry is None else registry.respond
         self._api: ConsoleApi | None = None
 
         def new_api() -> ConsoleApi:
             from klamm.console.api import ConsoleApi  # imported with the first request: the broker starts without it
 
-            return ConsoleApi(broker, network, peers, registry, lambda: new_thread_io("klamm-console", 1))
+            return ConsoleApi(broker, network, peers, schemas, lambda: new_thread_io("klamm-console", 1))
 
         self._new_api = new_api
         self._is_remote, self._host = is_remote, broker.config.listeners.broker[0].host
@@ -66,6 +69,15 @@ class ConsoleService(HttpService):
         self._steps = [] if not self._password else [RemotePassword(self._password)]
         self._guard = Guard([socket.gethostname()] if is_remote else [], is_remote=is_remote)
         self._handler = pipeline([self._guard, *self._steps], self._serve)
+
+    def needs(self, request: Request) -> Sequence[tuple[Operation, Resource]]:
+        """Also the rights of the Schema Registry. An export is refused before it begins: it has no place for errors."""
+        needed = [*super().needs(request)]
+        if self._registry is not None and (inner := for_registry(request)) is not None:
+            needed += self._registry.needs(inner)
+        elif request.path == "/api/export" and (topic := request.parameters().get("topic")):
+            needed.append((Operation.READ, Resource(ResourceType.TOPIC, topic)))
+        return needed
 
     def respond(self, request: Request) -> Response | Reply[Response]:
         return self._handler(request)

@@ -105,8 +105,10 @@ class Tail:
         while offset < end:
             try:
                 fetched = yield from self._cluster.fetch(self._cluster.topic(key[0]), key[1], offset, _FETCH_BYTES)
-            except ConsoleError:
-                return rows  # the topic is deleted, or its leader has changed
+            except ConsoleError as error:
+                if error.status == 403 and self._topic is not None:
+                    raise
+                return rows  # the topic is deleted, its leader has changed, or the user may not read it
             following = offset
             for batch, mark in fetched.batches():
                 following = batch.next_offset

@@ -11,6 +11,8 @@ from klamm.http.message import Request, Response
 from klamm.reply import Reply
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from klamm.seams import Clock, Network
 
 
@@ -19,12 +21,17 @@ class NotSentError(OSError):
 
 
 class HttpClient:
-    def __init__(self, network: Network, clock: Clock, timeout_ms: float) -> None:
+    def __init__(
+        self, network: Network, clock: Clock, timeout_ms: float, headers: Mapping[str, str] | None = None
+    ) -> None:
+        """`headers` are added to each request that does not have them."""
+        self._headers = headers or {}
         self._network, self._clock, self._timeout_ms = network, clock, timeout_ms
         self._connecting: set[asyncio.Future[None]] = set()
 
     def send(self, host: str, port: int, request: Request) -> Reply[Response]:
         """The reply resolves with the response, or with an OSError."""
+        request = request._replace(headers={**self._headers, **request.headers})
         exchange = _Exchange(f"[{host}]:{port}" if ":" in host else f"{host}:{port}", request)
         timer = self._clock.call_later(self._timeout_ms, exchange.time_out)
         exchange.reply.then(lambda _: timer.cancel())
@@ -59,8 +66,11 @@ class _Exchange(asyncio.Protocol):
         request = self._request
         target = f"{request.path}?{request.query}" if request.query else request.path
         headers = {**request.headers, "host": self._address, "content-length": str(len(request.body))}
-        headers = {name: value for name, value in headers.items() if name not in ("transfer-encoding", "expect")}
-        head = h11.Request(method=request.method, target=target, headers=[*headers.items(), ("connection", "close")])
+        for name in ("transfer-encoding", "expect"):
+            headers.pop(name, None)
+        # As the server has read them.
+        fields = [(name.encode(), text.encode("latin-1")) for name, text in (*headers.items(), ("connection", "close"))]
+        head = h11.Request(method=request.method, target=target, headers=fields)
         events = (head, h11.Data(data=request.body), h11.EndOfMessage())
         self._transport.write(b"".join(self._http.send(event) or b"" for event in events))
 

@@ -17,6 +17,8 @@ class StreamedBody:
         self._is_full = False
         self.is_open = True
         self.on_closed: Callable[[], None] | None = None
+        self.error_text: Callable[[str], str] | None = None
+        """The last piece of a body that fails, for a reason; None if its format has no place for errors."""
 
     def write(self, data: bytes) -> None:
         """Send data, unless the body is closed."""
@@ -36,6 +38,14 @@ class StreamedBody:
         if self.is_open:
             self._end()
             self.disconnected()
+
+    def fail(self, reason: str) -> None:
+        """End the body before it is complete."""
+        if self.error_text is None:
+            self.abort()
+        else:
+            self.write(self.error_text(reason).encode("utf-8", "replace"))
+            self.close()
 
     def abort(self) -> None:
         """Close the connection, so that the client notices that the body is incomplete."""

@@ -87,7 +87,8 @@ class MetadataNode:
         self._epoch_start: int | None = None
         self._failure_listener: Callable[[str], None] = lambda reason: _logger.critical("%s", reason)
         self._leader_listeners: list[Callable[[], None]] = []
-        self._is_caught_up = False
+        self.is_caught_up = False
+        """Whether this node has once read everything up to its leader's high watermark."""
         self._moved: asyncio.Future[None] | None = None
         self._activated: Reply[None] | None = None
         self._replayed: ReplayedLog | None = None
@@ -160,7 +161,7 @@ class MetadataNode:
 
     async def caught_up(self) -> None:
         """Wait until this node has read everything up to its leader's high watermark."""
-        await self._wait(lambda: self._is_caught_up)
+        await self._wait(lambda: self.is_caught_up)
 
     async def reached(self, offset: int) -> None:
         """Wait until the record at `offset` is in the image."""
@@ -236,8 +237,8 @@ class MetadataNode:
                 raise
             if self._epoch_start is not None and high_watermark > self._epoch_start:
                 self._activate()
-        if not self._is_caught_up and high_watermark >= self.log.raft.leader_high_watermark:
-            self._is_caught_up = True
+        if not self.is_caught_up and high_watermark >= self.log.raft.leader_high_watermark:
+            self.is_caught_up = True
         if self._moved is not None and not self._moved.done():
             self._moved.set_result(None)
         self.snapshots.on_commit(self.image)

@@ -1,4 +1,4 @@
-"""A certificate authority for tests, with certificates for a broker and a client."""
+"""A certificate authority for tests, with certificates for a broker and for clients."""
 
 from __future__ import annotations
 
@@ -33,16 +33,18 @@ class Files(NamedTuple):
         return cls(*(folder / name for name in names))
 
 
-def certificates(folder: Path, host: str, user: str) -> Files:
+def certificates(folder: Path, host: str, user: str, *others: str) -> Files:
     """Those of the folder. They are created if they are missing, expired or not for `host`.
 
-    `user`: the name in the client's certificate. Raises ConfigError if that would replace files of the user.
+    `user`: the name in the client's certificate. `others` each get a file NAME.pem with a key and a certificate.
+    Raises ConfigError if that would replace files of the user.
     """
     hosts = {name for name in (*_HOSTS, host, socket.gethostname()) if name.isascii()}
     files = Files.of(folder)
     if not all(path.exists() for path in files) or not _is_valid(files.server, hosts):
         refuse_foreign(path for path in files if path.exists() and not _is_klamms(path, files))
-        _create(files, sorted(hosts), user)
+        more = [folder / f"{name}.pem" for name in others]
+        _create(files, sorted(hosts), user, [path for path in more if not path.exists() or _is_klamms(path, files)])
     return files
 
 
@@ -93,7 +95,7 @@ def _is_valid(path: Path, hosts: set[str]) -> bool:
     return datetime.datetime.now(datetime.UTC) < ends_at and all(_host(host) in names for host in hosts)
 
 
-def _create(files: Files, hosts: list[str], user: str) -> None:
+def _create(files: Files, hosts: list[str], user: str, others: list[Path]) -> None:
     from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, pkcs12
 
     authority_key, authority = _certificate(_AUTHORITY, None, [])
@@ -110,8 +112,13 @@ def _create(files: Files, hosts: list[str], user: str) -> None:
         files.trust_store: pkcs12.serialize_java_truststore([trusted], encryption),
         files.client_store: client_store,
     }
+    for path in others:
+        key, certificate = _certificate(path.stem, (authority_key, authority), [])
+        contents[path] = _pem(key) + certificate.public_bytes(Encoding.PEM)
     for path, content in contents.items():
         write_private(path, content)
+    for path in (files.authority, files.client, files.trust_store):  # they have no key
+        path.chmod(0o644)
 
 
 def _certificate(name: str, issuer: tuple[Any, Any] | None, hosts: list[str]) -> tuple[Any, Any]:

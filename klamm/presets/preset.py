@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+import logging
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from klamm.presets.certificates import Files, certificates
 from klamm.request import ANONYMOUS
+from klamm.server.config.addresses import address_text
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
+from klamm.server.config.local_cluster import LocalNode
+from klamm.server.config.profiles import CONTROLLER
 from klamm.server.config.values import ConfigError
+from klamm.server.security.node_secret import only_for_nodes
+
+log = logging.getLogger(__name__)
 
 TLS, CLIENT_TLS, PLAIN, SCRAM, OAUTH, ACL = "tls", "mtls", "plain", "scram", "oauth", "acl"
 KINDS: Final = (TLS, CLIENT_TLS, PLAIN, SCRAM, OAUTH, ACL)
@@ -19,12 +26,12 @@ USER: Final = "admin"
 USERS: Final = {USER: "admin-secret", "alice": "alice-secret", "bob": "bob-secret"}
 """Names and passwords."""
 _VALIDATOR: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler"
-_OPEN: Final = "PLAINTEXT"
-_SUPER_USERS: Final = "super.users"
-_MECHANISMS: Final = {PLAIN: "PLAIN", SCRAM: "SCRAM-SHA-512", OAUTH: "OAUTHBEARER"}
+_INTERNAL: Final = "INTERNAL"
+SCRAM_MECHANISM: Final = "SCRAM-SHA-512"
+_MECHANISMS: Final = {PLAIN: "PLAIN", SCRAM: SCRAM_MECHANISM, OAUTH: "OAUTHBEARER"}
 LOGIN_MODULES: Final = {
     "PLAIN": "org.apache.kafka.common.security.plain.PlainLoginModule",
-    "SCRAM-SHA-512": "org.apache.kafka.common.security.scram.ScramLoginModule",
+    SCRAM_MECHANISM: "org.apache.kafka.common.security.scram.ScramLoginModule",
     "OAUTHBEARER": "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
 }
 
@@ -45,16 +52,17 @@ class Preset(NamedTuple):
     """Where clients get tokens, once the issuer runs."""
 
 
-def beside(chosen: Preset, listeners: str) -> dict[str, str]:
-    """The settings of a node with further `listeners` for the cluster itself, which need no password."""
-    settings = dict(chosen.settings)
-    settings["listeners"] = f"{settings['listeners']},{listeners}"
-    settings["inter.broker.listener.name"] = _OPEN
-    protocols = f"{_OPEN}:PLAINTEXT,CONTROLLER:PLAINTEXT,{chosen.protocol}:{chosen.protocol}"
-    settings["listener.security.protocol.map"] = protocols
-    if _SUPER_USERS in settings and ANONYMOUS not in settings[_SUPER_USERS]:
-        settings[_SUPER_USERS] += f";{ANONYMOUS}"
-    return settings
+def beside(chosen: Preset, node: LocalNode, secret: str, given: Mapping[str, str]) -> dict[str, str]:
+    """The last settings of a node that has the listeners of `node` for the cluster itself, beside that of the preset.
+
+    `given`: its settings so far, with those of the preset.
+    """
+    listeners = [chosen.settings["listeners"], f"{_INTERNAL}://{node.address}"] if node.port else []
+    listeners += [f"{CONTROLLER}://{node.quorum_address}"] if node.controller_port else []
+    settings = {"listeners": ",".join(listeners)}
+    if node.port:
+        settings |= {"inter.broker.listener.name": _INTERNAL, "sasl.mechanism.inter.broker.protocol": "PLAIN"}
+    return settings | only_for_nodes([_INTERNAL, CONTROLLER], secret, given)
 
 
 def parse_kinds(text: str) -> list[str]:
@@ -62,6 +70,8 @@ def parse_kinds(text: str) -> list[str]:
     kinds = [kind.strip().lower() for kind in text.split(",") if kind.strip()]
     if not kinds or any(kind not in KINDS for kind in kinds) or sum(kind in _LOGINS for kind in kinds) > 1:
         raise ConfigError("--secure", text, f"some of {', '.join(KINDS)}, but only one of {', '.join(_LOGINS)}")
+    if ACL in kinds and not {CLIENT_TLS, *_LOGINS} & set(kinds):
+        log.warning("acl refuses nothing without mtls, plain, scram or oauth: all clients are the same super user")
     return kinds
 
 
@@ -70,10 +80,10 @@ def preset(kinds: Collection[str], folder: Path, host: str, port: int) -> Preset
     login = next((kind for kind in _LOGINS if kind in kinds), None)
     is_encrypted = TLS in kinds or CLIENT_TLS in kinds
     protocol = ("SASL_" if login else "") + ("SSL" if is_encrypted else "PLAINTEXT")
-    settings = {"listeners": f"{protocol}://{host}:{port}"}
+    settings = {"listeners": f"{protocol}://{address_text(host, port)}"}
     files = None
     if is_encrypted:
-        files = certificates(folder, host, USER)
+        files = certificates(folder, host, *USERS)
         settings |= {
             "ssl.keystore.type": "PEM",
             "ssl.keystore.location": str(files.server),
@@ -82,6 +92,8 @@ def preset(kinds: Collection[str], folder: Path, host: str, port: int) -> Preset
             "ssl.client.auth": "required" if CLIENT_TLS in kinds else "none",
             "ssl.principal.mapping.rules": "RULE:^.*CN=([^,]*).*$/$1/,DEFAULT",
         }
+        if login is not None:  # with SASL, only the setting of the listener counts
+            settings[f"listener.name.{protocol.lower()}.ssl.client.auth"] = settings.pop("ssl.client.auth")
     if login is not None:
         mechanism, options = _MECHANISMS[login], ""
         if login != OAUTH:  # Kafka's module takes any option for a part of a token

@@ -4,22 +4,28 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 from collections.abc import Collection
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
-from klamm.metadata.scram_keys import ITERATIONS_MIN, MECHANISMS, salted_password
-from klamm.presets.preset import USERS, Preset
+from klamm.log.disk import RealDisk
+from klamm.metadata.scram_keys import ITERATIONS_MIN, MECHANISMS, keys_of, salted_password
+from klamm.presets.preset import SCRAM_MECHANISM, USERS
 from klamm.seams import SystemClock, TcpNetwork
 from klamm.server.config.profiles import DEFAULT_HOST
 
 if TYPE_CHECKING:
+    from klamm.kproto.metadata_records import UserScramCredentialRecord
     from klamm.presets.token_issuer import TokenIssuer
     from klamm.seams import Entropy
     from klamm.server.broker import Broker
 
 log = logging.getLogger(__name__)
+
+_MARKER: Final = "klamm.users"
+_MECHANISM: Final = MECHANISMS[SCRAM_MECHANISM]
 
 
 async def start_issuer(folder: Path, host: str = DEFAULT_HOST) -> TokenIssuer:
@@ -31,28 +37,39 @@ async def start_issuer(folder: Path, host: str = DEFAULT_HOST) -> TokenIssuer:
     return issuer
 
 
-async def create_users(broker: Broker, chosen: Preset) -> None:
-    """Create the SCRAM users that the cluster does not have. Raises KafkaError."""
-    if chosen.scram_users:
-        existing = {name for _, name in broker.metadata.image.scram_credentials}
-        await broker.controller.send(scram_credentials(broker.entropy, chosen, existing)).future()
+async def create_users(broker: Broker, directory: str | None) -> None:
+    """Create the SCRAM users, once in the life of a cluster: those that it lacks later were deleted. Raises KafkaError.
 
-
-def scram_credentials(
-    entropy: Entropy, chosen: Preset, existing: Collection[str] = ()
-) -> AlterUserScramCredentialsRequest:
-    """The request that creates the users, except `existing` ones.
-
-    These keep their passwords, and get no published one for another mechanism.
+    `directory` keeps the file that says so; None if the cluster is not started again.
     """
-    mechanism = MECHANISMS[chosen.mechanism]
+    marker = None if directory is None else os.path.join(directory, _MARKER)
+    content, disk = f"{broker.cluster_id}\n".encode(), RealDisk()
+    if marker is not None and disk.exists(marker) and disk.read(marker) == content:
+        return
+    stored = broker.metadata.image.scram_credentials
+    # Earlier versions wrote no such file.
+    if not any(_has_password(stored.get((_MECHANISM, name)), password) for name, password in USERS.items()):
+        await broker.controller.send(scram_credentials(broker.entropy, {name for _, name in stored})).future()
+    if marker is not None:
+        disk.write_atomic(marker, content)
+
+
+def _has_password(user: UserScramCredentialRecord | None, password: str) -> bool:
+    if user is None or user.iterations != ITERATIONS_MIN:
+        return False
+    salted = salted_password(_MECHANISM, password, bytes(user.salt), user.iterations)
+    return keys_of(_MECHANISM, salted)[0] == bytes(user.stored_key)
+
+
+def scram_credentials(entropy: Entropy, existing: Collection[str] = ()) -> AlterUserScramCredentialsRequest:
+    """The request that creates the users. `existing` ones keep their passwords, and get none for another mechanism."""
     row = AlterUserScramCredentialsRequest.ScramCredentialUpsertion
     rows = []
-    for name, password in chosen.scram_users.items():
+    for name, password in USERS.items():
         if name in existing:
             log.info("user %s exists already, and keeps the stored password", name)
             continue
         salt = entropy.uuid()
-        salted = salted_password(mechanism, password, salt, ITERATIONS_MIN)
-        rows.append(row(name=name, mechanism=mechanism, iterations=ITERATIONS_MIN, salt=salt, salted_password=salted))
+        salted = salted_password(_MECHANISM, password, salt, ITERATIONS_MIN)
+        rows.append(row(name=name, mechanism=_MECHANISM, iterations=ITERATIONS_MIN, salt=salt, salted_password=salted))
     return AlterUserScramCredentialsRequest(deletions=[], upsertions=rows)

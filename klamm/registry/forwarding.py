@@ -12,6 +12,7 @@ from klamm.registry.api import error_response
 from klamm.registry.errors import FORWARDING_FAILED, NO_PRIMARY
 from klamm.reply import Reply
 from klamm.server.config.addresses import Address
+from klamm.server.security.node_secret import VARIABLE
 
 if TYPE_CHECKING:
     from klamm.http.client import HttpClient
@@ -66,6 +67,9 @@ class Forwarding:
         def responded(result: Response | Exception) -> None:
             if _can_repeat(request, result) and self._clock.monotonic_ms() < deadline_ms:
                 self._clock.call_later(RETRY_MS, partial(self._forward, request, following, reply, deadline_ms))
+            elif isinstance(result, Response) and result.status in (401, 403) and address is not HERE:
+                message = f"The primary refuses the requests of this node: give all nodes the same {VARIABLE}"
+                reply.resolve(error_response(FORWARDING_FAILED, message))
             elif isinstance(result, Response) or address is HERE:
                 reply.resolve(result)
             else:

@@ -64,13 +64,24 @@ class RegistryService(HttpService):
     title = "Schema Registry"
     paths = frozenset({template.split("/")[1] for _, template, _ in OPERATIONS})
 
-    def __init__(self, broker: Broker, network: Network, others: Mapping[int, Address]) -> None:
-        """`others`: the registries of other brokers. Those that are missing have the port of this one."""
+    def __init__(
+        self,
+        broker: Broker,
+        network: Network,
+        others: Mapping[int, Address],
+        own_headers: Mapping[str, str] | None = None,
+    ) -> None:
+        """`others`: the registries of other brokers. Those that are missing have the port of this one.
+
+        `own_headers`: those that identify this node to them.
+        """
         self._broker, self._others = broker, others
         self._port = 0
         self._partitions = 1
         self._store = SchemaStore(broker.clock, lambda: new_thread_io("klamm-registry", 1), broker.cluster_id)
-        forwarding = Forwarding(self._primary, HttpClient(network, broker.clock, _FORWARD_MS), broker.clock)
+        forwarding = Forwarding(
+            self._primary, HttpClient(network, broker.clock, _FORWARD_MS, own_headers), broker.clock
+        )
         self._api = RegistryApi(self._store)
         self._handler = pipeline([forwarding], self._serve)
         self._is_open = self._is_preparing = False

@@ -88,7 +88,7 @@ class RestApi:
             allowed = ", ".join(found.methods)
             message = f"HTTP 405 Method Not Allowed: {request.path} supports {allowed}"
             return _failed(RestError(405, message), content_type)._replace(headers=[("Allow", allowed)])
-        call = Call(request, found.names, self._cluster, self._schemas)
+        call = Call(request, found.names, self._cluster.for_user(request), self._schemas)
         return self._steps.begin(_respond(found.handler, call, content_type))
 
 

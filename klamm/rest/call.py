@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from klamm.registry.json_text import read_json
 from klamm.registry.records import TOPIC as SCHEMAS
-from klamm.request import ANONYMOUS, RequestContext
 from klamm.rest.errors import RestError, topic_not_found
+from klamm.server.cluster_client import context_of
+from klamm.server.http_services import http_listener
 from klamm.server.security.permissions import Operation
 from klamm.server.security.topic_access import refused_topics, uncreatable_topics
 
@@ -33,8 +34,7 @@ class Call:
     @property
     def base_url(self) -> str:
         """The address that the client has used."""
-        # The HTTP services have TLS if the first listener for clients has it.
-        is_encrypted = self.cluster.broker.config.listeners.broker[0].security_protocol.endswith("SSL")
+        is_encrypted = http_listener(self.cluster.broker.config).security_protocol.endswith("SSL")
         return f"{'https' if is_encrypted else 'http'}://{self.request.headers.get('host', 'localhost')}"
 
     @property
@@ -53,17 +53,14 @@ class Call:
         """The topic in the path, which is created if the settings allow it. Raises RestError if the user may not."""
         name, cluster = self.path["topic"], self.cluster
         is_missing = cluster.topic(name) is None and cluster.broker.topics.auto_create
-        if is_missing and uncreatable_topics(cluster.broker, self._context, [name]):
-            raise RestError(40301, f"{self._context.principal} needs the right to CREATE on TOPIC {name}")
+        context = context_of(self.request)
+        if is_missing and uncreatable_topics(cluster.broker, context, [name]):
+            raise RestError(40301, f"{context.principal} needs the right to CREATE on TOPIC {name}")
         return (yield from cluster.topic_or_new(name))
 
     def may_register(self) -> bool:
         """Whether the user may register schemas: the rule of the Schema Registry."""
-        return not refused_topics(self.cluster.broker, self._context, Operation.WRITE, [SCHEMAS])
-
-    @property
-    def _context(self) -> RequestContext:
-        return RequestContext(-1, 0, None, self.request.peer, "", -1, self.request.principal or ANONYMOUS)
+        return not refused_topics(self.cluster.broker, context_of(self.request), Operation.WRITE, [SCHEMAS])
 
     def number(self, name: str) -> int:
         """A number in the path. Raises RestError."""

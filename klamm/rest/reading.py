@@ -82,7 +82,7 @@ class RecordReader:
         return Response(
             200,
             content_type=MEDIA_TYPE,
-            stream=lambda body: _ignore(self._steps.begin(stream.run(self._cluster, body))),
+            stream=lambda body: _ignore(self._steps.begin(stream.run(call, body))),
         )
 
     def _starts(self, topic: TopicImage, query: Query) -> Work[dict[int, int]]:
@@ -135,15 +135,16 @@ class _Stream:
         self._positions, self._ends = positions, ends
         self._left = query.limit
 
-    def run(self, cluster: Cluster, body: StreamedBody) -> Work[None]:
+    def run(self, call: Call, body: StreamedBody) -> Work[None]:
+        cluster = call.cluster
         if self._query.follows:  # a waiting fetch holds up the later requests of its connection
-            cluster = Cluster(cluster.broker)
+            cluster = Cluster(cluster.broker).for_user(call.request)
+        body.error_text = lambda reason: f"{compact_json({'error': reason})}\n"
         try:
             yield from self._read(cluster, body)
             body.close()
         except (KafkaError, CorruptBatch, CompressionError) as error:
-            body.write(f"{compact_json({'error': str(error)})}\n".encode())
-            body.close()
+            body.fail(str(error))
         except Exception:
             log.exception("the records of %s are incomplete", self._topic.name)
         finally:

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from klamm.server.broker import Broker
 
 
+_READ: Final = re.compile(r"/topics/(?P<topic>[^/]+)/records")
 _PRODUCED: Final = re.compile(r"(?:/v3/clusters/[^/]+)?/topics/(?P<topic>[^/]+)(?:/partitions/\d+)?(?:/records)?")
 
 
@@ -40,11 +41,12 @@ class RestService(HttpService):
         self._api = RestApi(self._cluster, self._schemas, self._reader, self._steps)
 
     def needs(self, request: Request) -> Sequence[tuple[Operation, Resource]]:
-        """To produce, the right to write to the topic is enough."""
-        found = _PRODUCED.fullmatch(request.path)
-        if request.method != "POST" or found is None:
+        """For records, the right on their topic is enough."""
+        paths, operation = (_PRODUCED, Operation.WRITE) if request.method == "POST" else (_READ, Operation.READ)
+        found = paths.fullmatch(request.path)
+        if found is None:
             return super().needs(request)
-        return ((Operation.WRITE, Resource(ResourceType.TOPIC, unquote(found["topic"]))),)
+        return ((operation, Resource(ResourceType.TOPIC, unquote(found["topic"]))),)
 
     def respond(self, request: Request) -> Response | Reply[Response]:
         return self._api(request)

@@ -58,7 +58,7 @@ def new_broker(
     broker.batch_checks = BatchChecks(checking_thread)
     broker.settings = Settings(config, config.node_id)
     broker.metadata = metadata
-    broker.policies = new_policies(config.static, lambda: metadata.image)
+    broker.policies = new_policies(config.static, metadata)
     broker.controller = ControllerChannel(
         metadata,
         to_controllers,

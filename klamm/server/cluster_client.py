@@ -1,17 +1,29 @@
-"""Sends requests to the whole cluster on behalf of a service of a broker, such as the console."""
+"""Sends requests to the whole cluster on behalf of a service of a broker, such as the console.
+
+Records are read and written for a user. Their requests take the steps of that user's Kafka requests on this broker
+(`network/call.py`), also if another broker leads the partition.
+"""
 
 from __future__ import annotations
 
+from copy import copy
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from klamm.coordinators.groups.group_coordinator import GROUP_METADATA_TOPIC
-from klamm.kproto import errors
+from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
 from klamm.reply import Reply
+from klamm.request import ANONYMOUS, RequestContext
+from klamm.server.network.call import Call
+from klamm.server.network.request_counts import RequestCount
+from klamm.server.network.routes import KnownHeader, find_route
 from klamm.server.network.transaction_channels import TransactionChannels
+from klamm.server.quotas.connection_quotas import canonical
+from klamm.steps import Steps
 
 if TYPE_CHECKING:
+    from klamm.http.message import Request
     from klamm.kproto.schema import Message
     from klamm.metadata.image.image import MetadataImage
     from klamm.server.broker import Broker
@@ -24,6 +36,11 @@ EARLIEST: Final = -2
 MAX_TIMESTAMP: Final = -3
 
 
+def context_of(request: Request, client_id: str | None = None, api_key: int = -1, version: int = 0) -> RequestContext:
+    """The sender of an HTTP request, for ACLs and quotas."""
+    return RequestContext(api_key, version, client_id, canonical(request.peer), "", -1, request.principal or ANONYMOUS)
+
+
 class ClusterClient:
     """All requests raise KafkaError."""
 
@@ -32,18 +49,53 @@ class ClusterClient:
         self._client_id, self._timeout_ms = client_id, timeout_ms
         self._channels = TransactionChannels(broker, broker.channels)
         self._open: dict[int, BrokerChannel | LocalChannel] = {}
+        self._steps = Steps(lambda: broker.clock)
+        self._user: Request | None = None
+
+    def for_user(self, request: Request) -> Self:
+        """This client with the same connections, for the records of the user who has sent `request`."""
+        client = copy(self)
+        client._user = request
+        return client
 
     @property
     def image(self) -> MetadataImage:
         return self.broker.metadata.image
 
     def close(self) -> None:
+        self._steps.close()
         for channel in self._open.values():
             channel.close()
 
     def send(self, broker_id: int, request: Message) -> Reply[Message]:
         if broker_id < 0:
             raise KafkaError(errors.LEADER_NOT_AVAILABLE)
+        if request.__schema__.key not in (apis.PRODUCE, apis.FETCH):
+            return self._send(broker_id, request)
+        reply = self._steps.begin(self._send_for_user(broker_id, request))
+        assert isinstance(reply, Reply)
+        return reply
+
+    def _send_for_user(self, broker_id: int, request: Any) -> Work[Message]:
+        """A client over its quota waits before its next request. HTTP has no such means, so the response waits."""
+        route = find_route(request.__schema__.key, apis.BROKER)
+        assert route is not None and self._user is not None
+        yield  # so that an error is that of the reply
+        context = context_of(self._user, self._client_id, route.api.key, route.api.high)
+        topics = getattr(request, "topic_data", ())
+        size = sum(len(partition.records) for topic in topics for partition in topic.partition_data)
+        call = Call(self.broker, KnownHeader(route, context, RequestCount(), b"", 0), 0, size)
+        response: Any = yield from call.respond(call.handle_decoded(request, partial(self._send, broker_id)))
+        response = call.throttle(response, None)
+        if response is None:
+            raise KafkaError(errors.REQUEST_TIMED_OUT)
+        if response.throttle_time_ms:
+            yield self.delay(response.throttle_time_ms)
+        if code := getattr(response, "error_code", errors.NONE):
+            raise KafkaError(code)
+        return response  # type: ignore[no-any-return]
+
+    def _send(self, broker_id: int, request: Message) -> Reply[Message]:
         channel = self._open.get(broker_id)
         if channel is None:
             channel = self._open[broker_id] = self._channels.open(broker_id, self._client_id, self._timeout_ms)

@@ -13,15 +13,35 @@ from klamm.http.server import HttpServer
 from klamm.reply import Reply
 from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.client_listener import advertised_host
+from klamm.server.security.node_secret import is_for_nodes
 from klamm.server.security.permissions import CLUSTER, Operation, Resource
 from klamm.server.service import Service
 
 if TYPE_CHECKING:
+    from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.seams import Clock, Network
     from klamm.server.broker import Broker
+    from klamm.server.config.broker_config import BrokerConfig
+    from klamm.server.config.listeners import Endpoint
     from klamm.server.security.http_access import HttpAccess
 
 log = logging.getLogger(__name__)
+
+
+def asks_users(config: BrokerConfig, listener: Endpoint) -> bool:
+    """Whether a listener serves nobody without a name."""
+    protocol = listener.security_protocol
+    return protocol.startswith("SASL_") or (
+        protocol == "SSL" and config.get("ssl.client.auth", listener.name) == "required"
+    )
+
+
+def http_listener(config: BrokerConfig) -> Endpoint:
+    """The listener whose protection the HTTP services have: the first with users, else with TLS, else the first."""
+    listeners = [each for each in config.listeners.broker if not is_for_nodes(config, each.name)]
+    with_users = [each for each in listeners if asks_users(config, each)]
+    encrypted = [each for each in listeners if each.security_protocol == "SSL"]
+    return (with_users or encrypted or config.listeners.broker)[0]
 
 
 class HttpUsage:
@@ -68,7 +88,7 @@ class HttpPort(Service):
         access: HttpAccess | None = None,
     ) -> None:
         """`access`: None if everyone may use the services."""
-        self._address, self._services = address, services
+        self._address, self._services, self._access = address, services, access
         handlers = [_measured(service, broker.clock, access) for service in services]
         handler = handlers[0] if len(services) == 1 else by_path(services, handlers)
         steps: list[Step] = [refuse_other_sites]
@@ -88,7 +108,13 @@ class HttpPort(Service):
         self.url = f"{self._scheme}://{address_text(*address)}"
         for service in self._services:
             service.on_listening(address)
-            log.info("%s: %s", service.title, self.url)
+            log.info("%s: %s%s", service.title, self.url, "" if self._access is None else self._access.description)
+
+    def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        before = delta.image
+        is_changed = before.acls is not image.acls or before.scram_credentials is not image.scram_credentials
+        if is_changed and self._access is not None:
+            self._access.end_refused_streams()
 
     async def stop(self) -> None:
         await self._server.close()

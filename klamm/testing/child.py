@@ -41,7 +41,7 @@ class ChildRunner:
         self._last_port = int(address.rpartition(":")[2])
         return {node_id: address}
 
-    def open_address(self, node_id: int) -> str | None:
+    def connect(self, node_id: int) -> None:
         return None
 
     def is_running(self, node_id: int) -> bool:

@@ -37,7 +37,7 @@ class ClusterNode:
         return self._runner.is_running(self.node_id)
 
     def _connect(self) -> WireClient:
-        return WireClient(self._runner.open_address(self.node_id) or self.bootstrap_servers)
+        return self._runner.connect(self.node_id) or WireClient(self.bootstrap_servers)
 
     def start(self) -> None:
         """Start it after `stop` or `kill`, and wait until it serves. Raises ClusterError if it is running."""

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    from klamm.wire_client import WireClient
 
 
 class ClusterError(RuntimeError):
@@ -25,8 +28,8 @@ class Runner(Protocol):
         """Stop everything and remove temporary data."""
         ...
 
-    def open_address(self, node_id: int) -> str | None:
-        """The address of a node without protection. None if it is that of clients."""
+    def connect(self, node_id: int) -> WireClient | None:
+        """A connection to a node's listener for other nodes. None if it has only the one for clients."""
         ...
 
     def is_running(self, node_id: int) -> bool: ...

@@ -14,9 +14,11 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from klamm.testing.ports import HeldPorts
 from klamm.testing.runner import ClusterError
+from klamm.wire_client import WireClient
 
 if TYPE_CHECKING:
     from klamm.log.disk import Disk
+    from klamm.server.config.local_cluster import LocalNode
     from klamm.server.node import Node
     from klamm.testing.security import Security
 
@@ -53,7 +55,8 @@ class ThreadRunner:
         self._config, self._data_dir, self._port, self._brokers = config, data_dir, port, brokers
         self._security = security
         self._internal: dict[int, str] = {}
-        """The addresses without protection, if clients have others."""
+        """The addresses for nodes, if clients have others."""
+        self._secret = ""
         self._thread: threading.Thread | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._end: asyncio.Event | None = None
@@ -97,8 +100,14 @@ class ThreadRunner:
         """The id of the running cluster."""
         return next(node.broker.cluster_id for node in self._nodes.values())
 
-    def open_address(self, node_id: int) -> str | None:
-        return self._internal.get(node_id)
+    def connect(self, node_id: int) -> WireClient | None:
+        if node_id not in self._internal:
+            return None
+        from klamm.server.security.node_secret import node_login
+
+        client = WireClient(self._internal[node_id])
+        client.authenticate(node_login(self._secret))
+        return client
 
     def is_running(self, node_id: int) -> bool:
         return node_id in self._nodes
@@ -140,7 +149,7 @@ class ThreadRunner:
         try:
             await asyncio.gather(*map(self._start_node, self._setups))
             if self._security is not None:
-                await self._security.start(next(iter(self._nodes.values())))
+                await self._security.start(next(iter(self._nodes.values())), self._data_dir)
         except BaseException:
             await asyncio.gather(*(node.halt() for node in self._nodes.values()))
             raise
@@ -182,21 +191,31 @@ class ThreadRunner:
         port = self._ports.hold(self._port)
         settings = {"listeners": f"PLAINTEXT://{_HOST}:{port}"}
         node_id = int(self._config.get("node.id", 1))
-        if self._security is not None:
-            settings = self._protected(node_id, port, f"PLAINTEXT://{_HOST}:{self._ports.hold()}")
         settings |= self._config
+        if self._security is not None:
+            from klamm.server.config.local_cluster import LocalNode
+
+            settings = self._protected(LocalNode(node_id, _HOST, self._ports.hold(), 0), port)
         settings["log.dirs"] = self._log_directory("")
         return {node_id: _NodeSetup(settings, self._new_disk())}
 
-    def _protected(self, node_id: int, port: int, listeners: str) -> dict[str, str]:
-        """The settings of a listener on `port` for clients, besides `listeners`."""
+    def _protected(self, node: LocalNode, port: int) -> dict[str, str]:
+        """The settings with a listener on `port` for clients, besides those of `node`."""
         assert self._security is not None
-        self._internal[node_id] = listeners.split(",")[0].partition("://")[2]
-        return self._security.settings(port, listeners)
+        self._internal[node.node_id] = node.address
+        return self._security.settings(port, node, self._node_secret(), self._config)
+
+    def _node_secret(self) -> str:
+        from klamm.seams import SystemEntropy
+        from klamm.server.security.node_secret import new_secret
+
+        self._secret = self._secret or new_secret(SystemEntropy())
+        return self._secret
 
     def _several(self) -> dict[int, _NodeSetup]:
         """Nodes that are brokers and controllers. Static voters in the settings avoid formatting beforehand."""
         from klamm.server.config.local_cluster import LocalNode, node_ids, refuse_reserved, settings_of
+        from klamm.server.security.node_secret import for_quorum
 
         refuse_reserved(self._config)
         nodes, ports = [], {}
@@ -210,7 +229,9 @@ class ThreadRunner:
         for node in nodes:
             settings = settings_of(node, nodes, {**_QUICK, **self._config}, static_voters=True)
             if self._security is not None:
-                settings |= self._protected(node.node_id, ports[node.node_id], settings["listeners"])
+                settings |= self._protected(node, ports[node.node_id])
+            else:
+                settings |= for_quorum(self._node_secret(), settings)
             settings["log.dirs"] = self._log_directory(f"node-{node.node_id}")
             setups[node.node_id] = _NodeSetup(settings, self._new_disk())
         self._cluster_id = _cluster_id(next(iter(setups.values())))

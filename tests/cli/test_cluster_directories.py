@@ -10,7 +10,7 @@ import pytest
 from klamm.cli import cluster_directories
 from klamm.cli.cluster_directories import ClusterNode, ClusterOptions, cluster_id_of, prepare
 from klamm.cli.main import parser
-from klamm.cli.start_cluster import command_of
+from klamm.cli.start_cluster import overrides_of
 from klamm.log.disk import RealDisk
 from klamm.log.meta_properties import MetaProperties, read
 from klamm.metadata.raft.voters import VoterSet
@@ -60,8 +60,8 @@ def test_only_controllers_join_a_quorum_by_themselves(tmp_path: Path, how: str) 
     assert f"{name}=false" in Path(broker.settings_file).read_text().splitlines()
     assert f"{name}=false" not in Path(controller.settings_file).read_text().splitlines()
     args = parser("start").parse_args(["start", "--override", f"{name}=true"])
-    assert command_of(args, broker, "ready", 0)[-2:] == ["--override", f"{name}=false"]
-    assert command_of(args, controller, "ready", 0)[-2:] == ["--override", f"{name}=true"]
+    assert overrides_of(args, broker.node, "", {}, None) == {name: "false"}
+    assert overrides_of(args, controller.node, "", {}, None) == {name: "true"}
 
 
 def test_ports_follow_each_other(tmp_path: Path) -> None:

@@ -14,7 +14,6 @@ from typing import Any
 import pytest
 
 from compat.waiting import wait_until_ready
-from klamm.cli.client_access import authenticate
 from klamm.cli.main import main
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from klamm.sasl_login import SaslLogin
@@ -108,7 +107,7 @@ def test_tls_and_sasl_in_a_replay(
         monkeypatch.setenv("SSL_CERT_FILE", client["ssl.ca.location"])  # what the system trusts
         proxy = ProxyProcess(tmp_path, to, "--tls", "--record", trace)
         with WireClient(proxy.address) as wire:
-            authenticate(SaslLogin(client["sasl.mechanism"], client["sasl.username"], client["sasl.password"]), wire)
+            wire.authenticate(SaslLogin(client["sasl.mechanism"], client["sasl.username"], client["sasl.password"]))
             assert wire.ask(REQUEST, 5, ListGroupsResponse).error_code == 0
         proxy.stop()
         monkeypatch.delenv("SSL_CERT_FILE")
@@ -135,7 +134,7 @@ def test_a_recorded_password_and_a_client_certificate(tmp_path: Path, capsys: py
         own = ["--tls-cert", client["ssl.certificate.location"], "--tls-key", client["ssl.key.location"]]
         proxy = ProxyProcess(tmp_path, to, *trusting, *own, "--record", trace, "--record-secrets")
         with WireClient(proxy.address) as wire:
-            authenticate(SaslLogin("PLAIN", client["sasl.username"], client["sasl.password"]), wire)
+            wire.authenticate(SaslLogin("PLAIN", client["sasl.username"], client["sasl.password"]))
             wire.ask(REQUEST, 5, ListGroupsResponse)
         proxy.stop()
         status, out, _ = run("replay", trace, "--to", to, *trusting, *own, capsys=capsys)

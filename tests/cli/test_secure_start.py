@@ -12,15 +12,22 @@ import javaproperties
 import pytest
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
+from cryptography import x509
 
 from klamm.cli.secure.start import describe
 from klamm.kproto.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
     AlterUserScramCredentialsResponse,
 )
+from klamm.kproto.messages.describe_user_scram_credentials import (
+    DescribeUserScramCredentialsRequest,
+    DescribeUserScramCredentialsResponse,
+)
+from klamm.metadata.scram_keys import salted_password
 from klamm.presets.certificates import Files, certificates
-from klamm.presets.preset import preset
+from klamm.presets.preset import parse_kinds, preset
 from klamm.presets.snippets import snippets
+from klamm.sasl_login import SaslLogin
 from klamm.server.config.values import ConfigError
 from klamm.wire_client import WireClient
 from tests.cli.test_start_command import run, started
@@ -157,3 +164,59 @@ def test_users_keep_their_passwords(tmp_path: Path, brokers: list[str]) -> None:
         users = admin.describe_user_scram_credentials().result(20)
     iterations = {name: [info.iterations for info in user.scram_credential_infos] for name, user in users.items()}
     assert iterations == {"admin": [4096], "alice": [5000], "bob": [5000]}
+
+
+def change_users(ready, deleted=(), changed=()):
+    """As `admin`. Returns the names of all users."""
+    request = AlterUserScramCredentialsRequest
+    with WireClient(ready["bootstrap_servers"]) as client:
+        client.authenticate(SaslLogin("SCRAM-SHA-512", "admin", "own" if not deleted else "admin-secret"))
+        salted = salted_password(2, "own", b"salt", 4096)
+        changes = request(
+            deletions=[request.ScramCredentialDeletion(name=name, mechanism=2) for name in deleted],
+            upsertions=[
+                request.ScramCredentialUpsertion(
+                    name=name, mechanism=2, iterations=4096, salt=b"salt", salted_password=salted
+                )
+                for name in changed
+            ],
+        )
+        client.ask(changes, 0, AlterUserScramCredentialsResponse)
+        users = client.ask(DescribeUserScramCredentialsRequest(users=None), 0, DescribeUserScramCredentialsResponse)
+    return sorted(row.user for row in users.results)
+
+
+@pytest.mark.parametrize(
+    ("brokers", "deleted", "is_from_earlier_version"),
+    [([], ["alice", "bob"], False), (["--brokers", "1"], ["alice", "bob"], False), ([], ["bob"], True)],
+)
+def test_deleted_users_stay_deleted(tmp_path, brokers, deleted, is_from_earlier_version):
+    with started(tmp_path, "--secure", "scram", *brokers) as (process, ready):
+        change_users(ready, deleted, ["admin"])
+        process.terminate()
+        process.wait()
+    if is_from_earlier_version:
+        (tmp_path / "klamm-data" / "klamm.users").unlink()
+    with started(tmp_path, "--secure", "scram", *brokers) as (_, ready):
+        assert change_users(ready) == sorted({"admin", "alice", "bob"} - set(deleted))
+
+
+def test_each_user_has_a_certificate(tmp_path):
+    (tmp_path / "bob.pem").write_text("mine")
+    preset(["mtls", "acl"], tmp_path, "127.0.0.1", 0)
+    assert (tmp_path / "bob.pem").read_text() == "mine"
+    ssl.create_default_context().load_cert_chain(tmp_path / "alice.pem")
+    alice, authority = (
+        x509.load_pem_x509_certificate((tmp_path / name).read_bytes()) for name in ("alice.pem", "ca.pem")
+    )
+    alice.verify_directly_issued_by(authority)
+    assert alice.subject.rfc4514_string() == "CN=alice"
+    assert [(tmp_path / name).stat().st_mode & 0o777 for name in ("alice.pem", "ca.pem")] == [0o600, 0o644]
+
+
+@pytest.mark.parametrize(
+    ("kinds", "is_warned"), [("acl", True), ("tls,acl", True), ("mtls,acl", False), ("tls", False)]
+)
+def test_acls_without_users_cause_a_warning(caplog, kinds, is_warned):
+    parse_kinds(kinds)
+    assert ("acl refuses nothing" in caplog.text) is is_warned

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from klamm.cli.client_access import access_from, authenticate
+from klamm.cli.client_access import access_from
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
@@ -29,7 +29,7 @@ USERS = {
 def is_served(address: str, mechanism: str, user: str, password: str) -> bool:
     with WireClient(address) as client:
         try:
-            authenticate(SaslLogin(mechanism, user, password), client)
+            client.authenticate(SaslLogin(mechanism, user, password))
         except KafkaError:
             return False
     return True
@@ -51,7 +51,7 @@ def test_a_restart_keeps_a_deleted_user_deleted(tmp_path: Path) -> None:
     deletion = AlterUserScramCredentialsRequest.ScramCredentialDeletion(name="one", mechanism=1)
     request = AlterUserScramCredentialsRequest(deletions=[deletion], upsertions=[])
     with started(tmp_path, **USERS) as (_, ready), WireClient(ready["bootstrap_servers"]) as client:
-        authenticate(SaslLogin("SCRAM-SHA-256", "one", "first-word"), client)
+        client.authenticate(SaslLogin("SCRAM-SHA-256", "one", "first-word"))
         assert client.ask(request, 0, AlterUserScramCredentialsResponse).results[0].error_code == 0
     with started(tmp_path, **USERS) as (_, ready):
         assert not is_served(ready["bootstrap_servers"], "SCRAM-SHA-256", "one", "first-word")

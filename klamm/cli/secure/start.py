@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from klamm.cli.own_files import has_other_data
 from klamm.presets.preset import Preset, parse_kinds, preset
+from klamm.presets.secure_folder import write_private
 from klamm.presets.users import create_users, start_issuer
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.profiles import DEFAULT_HOST, DEFAULT_PORT
@@ -28,7 +29,8 @@ def preset_of(args: argparse.Namespace) -> Preset:
 
 async def introduce(node: Node, chosen: Preset, args: argparse.Namespace) -> None:
     """Create the users, and print how clients connect. Raises KafkaError."""
-    await create_users(node.broker, chosen)
+    if chosen.scram_users:
+        await create_users(node.broker, None if args.memory else node.config.log_dirs[0])
     if chosen.mechanism == "OAUTHBEARER":
         args.token_issuer = await start_issuer(Path(args.secure_dir).absolute(), args.host or DEFAULT_HOST)
         chosen = chosen._replace(token_url=args.token_issuer.url)
@@ -45,6 +47,5 @@ def describe(chosen: Preset, bootstrap: str, args: argparse.Namespace) -> str:
     if has_other_data(str(file), lambda data: is_klamms(data.decode("latin-1"), host)):
         log.warning("%s is not updated: klamm has not written it, or it was edited. Remove it to get a new one", file)
         return snippets(chosen, bootstrap)
-    file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text(properties(chosen, bootstrap))
+    write_private(file, properties(chosen, bootstrap).encode())
     return f"{snippets(chosen, bootstrap)}\n\nThe first is also in {file}"

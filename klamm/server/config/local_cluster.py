@@ -39,7 +39,7 @@ class LocalNode(NamedTuple):
     port: int
     controller_port: int
     controller_host: str = DEFAULT_HOST
-    """Only reachable from this machine: the controller listener has no authentication."""
+    """Only reachable from this machine: the controller listener usually has no authentication."""
 
     @property
     def roles(self) -> tuple[str, ...]:

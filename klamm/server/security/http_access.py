@@ -1,4 +1,4 @@
-"""The HTTP services of a node know the users, certificates and access rules of its first listener for clients."""
+"""The HTTP services of a node know the users, certificates and access rules of one of its listeners."""
 
 from __future__ import annotations
 
@@ -11,16 +11,19 @@ from typing import TYPE_CHECKING, Final
 from klamm.http.message import TEXT, Response, text_response
 from klamm.log.io_thread import new_thread_io
 from klamm.metadata.scram_keys import ITERATIONS_MIN, MECHANISMS, keys_of, salted_password
-from klamm.reply import Reply
-from klamm.request import ANONYMOUS, RequestContext
-from klamm.server.quotas.connection_quotas import canonical
-from klamm.server.security.permissions import authorizer_of
+from klamm.reply import Reply, mapped
+from klamm.request import ANONYMOUS
+from klamm.server.cluster_client import context_of
+from klamm.server.http_services import asks_users, http_listener
+from klamm.server.security.node_secret import NODE_PRINCIPAL
+from klamm.server.security.permissions import authorizer_of, log_denial
 from klamm.server.security.sasl.exchange import AuthenticationError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from klamm.http.message import Handler, Request
+    from klamm.http.streamed_body import StreamedBody
     from klamm.kproto.metadata_records import UserScramCredentialRecord
     from klamm.log.io_thread import IoThread
     from klamm.seams import TlsContext
@@ -31,23 +34,27 @@ if TYPE_CHECKING:
 _PLAIN: Final = "PLAIN"
 _TOKENS: Final = "OAUTHBEARER"
 _VERIFIED_MAX: Final = 10_000
+_NODE_HEADER: Final = "x-klamm-node"
 
 
 class HttpAccess:
     """For all HTTP ports of a node. Raises ConfigError if the settings of the listener are not valid."""
 
-    def __init__(self, broker: Broker) -> None:
-        listener = broker.config.listeners.broker[0]
-        self._broker = broker
+    def __init__(self, broker: Broker, node_secret: str = "") -> None:
+        """`node_secret`: that of all nodes, if they have one."""
+        listener = http_listener(broker.config)
+        self._broker, self._node_secret = broker, node_secret
+        self._streams: dict[StreamedBody, Callable[[], str | None]] = {}
+        """Open responses, each with a function that returns why it must end."""
+        self._session_ms = 0
+        self.description = f", protected like the listener {listener.name}"
+        """For the log."""
         self._mechanisms: dict[str, Mechanism] = {}
         self._passwords: Passwords | None = None
-        self.asks_users = listener.security_protocol != "PLAINTEXT" and (
-            listener.security_protocol.startswith("SASL_")
-            or broker.config.get("ssl.client.auth", listener.name) == "required"
-        )
+        self.asks_users = asks_users(broker.config, listener)
         """Whether nobody is served without a name."""
-        self.own_authorization = ""
-        """The header for requests to the services of other nodes."""
+        self.own_headers = {_NODE_HEADER: node_secret} if node_secret else {}
+        """The headers for requests to the services of other nodes."""
         self.tls: TlsContext | None = None
         """The context of HTTPS; None for HTTP."""
         if listener.security_protocol.endswith("SSL"):
@@ -61,14 +68,18 @@ class HttpAccess:
         if listener.security_protocol.startswith("SASL_"):
             from klamm.server.security.sasl.mechanisms import sasl_settings
 
-            self._mechanisms = dict(sasl_settings(broker, listener.name).mechanisms)
-            self.own_authorization = _own_authorization(broker, listener.name, self._mechanisms)
+            sasl = sasl_settings(broker, listener.name)
+            self._mechanisms = dict(sasl.mechanisms)
+            self._session_ms = min(filter(None, sasl.session_ms.values()), default=0)
+            self.own_headers = self.own_headers or _own_login(broker, listener.name, self._mechanisms)
             self._passwords = Passwords(broker, [MECHANISMS[name] for name in self._mechanisms if name in MECHANISMS])
 
     # -- who is there
 
     def identify(self, request: Request, following: Handler) -> Response | Reply[Response]:
         """A step of the HTTP server: finds out the principal of a request, or refuses it."""
+        if self._is_from_node(request):
+            return following(request._replace(principal=NODE_PRINCIPAL))
         if self._passwords is None:
             principal = self._certificate_principal(request)
             if principal is None:
@@ -101,13 +112,18 @@ class HttpAccess:
         if _TOKENS in self._mechanisms:
             ways.append(("WWW-Authenticate", "Bearer"))
         refusal = Response(401, b"401 Unauthorized: the users are those of the Kafka listener\n", TEXT, ways)
-        if "authorization" not in request.headers:
+        if "authorization" not in request.headers and _NODE_HEADER not in request.headers:
             return refusal
         later: Reply[Response] = Reply()
         delay_ms = self._broker.config.int("connection.failed.authentication.delay.ms")
         # So that passwords cannot be tried quickly.
         self._broker.clock.call_later(delay_ms, partial(later.resolve, refusal))
         return later
+
+    def _is_from_node(self, request: Request) -> bool:
+        """Another node has checked the rights of the user for whom it asks."""
+        given = request.headers.get(_NODE_HEADER, "")
+        return bool(self._node_secret) and hmac.compare_digest(given.encode(), self._node_secret.encode())
 
     def _certificate_principal(self, request: Request) -> str | None:
         if request.certificate is None:
@@ -139,28 +155,70 @@ class HttpAccess:
         """The handler of a service, for those who have the rights that it asks for."""
 
         def respond(request: Request) -> Response | Reply[Response]:
-            authorizer = authorizer_of(self._broker)
-            if authorizer is not None:
-                context = RequestContext(-1, 0, None, canonical(request.peer), "", -1, request.principal or ANONYMOUS)
-                for operation, resource in service.needs(request):
-                    if authorizer.refused(context, operation, (resource,)):
-                        what = f"{operation.name} on {resource.type.name} {resource.name}"
-                        return text_response(403, f"{context.principal} needs the right to {what}")
-            return service.respond(request)
+            if (refusal := self._missing_right(service, request)) is not None:
+                return text_response(403, refusal)
+            return mapped(service.respond(request), partial(self._watched, service, request))
 
         return respond
 
+    def _missing_right(self, service: HttpService, request: Request) -> str | None:
+        authorizer = authorizer_of(self._broker)
+        if authorizer is None or self._is_from_node(request):
+            return None
+        context = context_of(request)
+        for operation, resource in service.needs(request):
+            if authorizer.refused(context, operation, (resource,)):
+                log_denial(context, operation, resource)
+                return (
+                    f"{context.principal} needs the right to {operation.name} on {resource.type.name} {resource.name}"
+                )
+        return None
 
-def _own_authorization(broker: Broker, listener: str, mechanisms: Iterable[str]) -> str:
-    """That of this node's user, if it has one."""
+    # -- responses that go on
+
+    def end_refused_streams(self) -> None:
+        """Called when ACLs or users have changed."""
+        for body, refusal in list(self._streams.items()):
+            if (reason := refusal()) is not None:
+                body.fail(reason)
+
+    def _watched(self, service: HttpService, request: Request, response: Response) -> Response:
+        """The response, with a stream that ends when its user would be refused, or has to authenticate again."""
+        write, passwords, name = response.stream, self._passwords, request.principal.partition(":")[2]
+        if write is None:
+            return response
+        credential = None if passwords is None else passwords.stored(name)
+
+        def refusal() -> str | None:
+            if credential is not None and passwords is not None and passwords.stored(name) != credential:
+                return f"{request.principal} was deleted or has another password"
+            return self._missing_right(service, request)
+
+        def begin(body: StreamedBody) -> None:
+            expire = partial(body.fail, "connections.max.reauth.ms is over: send the request again")
+            timer = self._broker.clock.call_later(self._session_ms, expire) if self._session_ms else None
+
+            def forget() -> None:
+                del self._streams[body]
+                if timer is not None:
+                    timer.cancel()
+
+            self._streams[body], body.on_closed = refusal, forget
+            write(body)
+
+        return response._replace(stream=begin)
+
+
+def _own_login(broker: Broker, listener: str, mechanisms: Iterable[str]) -> dict[str, str]:
+    """The header with this node's user, if it has one on the listener."""
     from klamm.server.security.sasl.mechanisms import login_modules
 
     for mechanism in mechanisms:
         options = login_modules(broker.config, listener, mechanism)[0].options
         if "username" in options and "password" in options:
             pair = f"{options['username']}:{options['password']}"
-            return f"Basic {b64encode(pair.encode()).decode()}"
-    return ""
+            return {"authorization": f"Basic {b64encode(pair.encode()).decode()}"}
+    return {}
 
 
 def _exchange(mechanism: Mechanism, message: bytes) -> str | Reply[str | None] | None:
@@ -187,10 +245,13 @@ class Passwords:
         self._pending_count = 0
         self._verified: dict[str, tuple[UserScramCredentialRecord, bytes]] = {}
 
+    def stored(self, name: str) -> UserScramCredentialRecord | None:
+        known = self._broker.metadata.image.scram_credentials
+        return next((known[code, name] for code in self._mechanisms if (code, name) in known), None)
+
     def check(self, name: str, password: str) -> str | Reply[str | None] | None:
         """The principal of a user; None for a wrong password or an unknown name."""
-        known = self._broker.metadata.image.scram_credentials
-        found = next((known[code, name] for code in self._mechanisms if (code, name) in known), None)
+        found = self.stored(name)
         mark = hmac.digest(self._secret, password.encode(), "sha256")
         verified = self._verified.get(name)
         is_known = found is not None and verified is not None and verified[0] is found

@@ -8,12 +8,12 @@ from klamm.server.config.authorizer_settings import authorizer_settings
 from klamm.server.network.policies import Policies
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Mapping
 
-    from klamm.metadata.image.image import MetadataImage
+    from klamm.metadata.node_metadata import MetadataNode
 
 
-def new_policies(static: Mapping[str, str], image: Callable[[], MetadataImage]) -> Policies | None:
+def new_policies(static: Mapping[str, str], metadata: MetadataNode) -> Policies | None:
     """None if nothing restricts requests. `static`: the unparsed settings of the node."""
     settings = authorizer_settings(static)
     if settings is None:
@@ -21,6 +21,8 @@ def new_policies(static: Mapping[str, str], image: Callable[[], MetadataImage]) 
     from klamm.server.security.standard_authorizer import StandardAuthorizer
 
     authorizer = StandardAuthorizer(
-        lambda: image().acls, settings.super_users, allows_without_rules=settings.allows_without_rules
+        lambda: metadata.image.acls if metadata.is_caught_up else None,
+        settings.super_users,
+        allows_without_rules=settings.allows_without_rules,
     )
     return Policies(authorizer)

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Final
 
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
 from klamm.server.security.acl_index import AclIndex
 from klamm.server.security.permissions import Operation, Resource, ResourceType
 
@@ -14,6 +17,8 @@ if TYPE_CHECKING:
     from klamm.kproto.metadata_records import AccessControlEntryRecord
     from klamm.request import RequestContext
 
+log = logging.getLogger(__name__)
+
 _DECISIONS_MAX: Final = 50_000
 
 
@@ -22,12 +27,16 @@ class StandardAuthorizer:
 
     def __init__(
         self,
-        acls: Callable[[], Mapping[bytes, AccessControlEntryRecord]],
+        acls: Callable[[], Mapping[bytes, AccessControlEntryRecord] | None],
         super_users: Collection[str],
         *,
         allows_without_rules: bool = False,
     ) -> None:
-        """`allows_without_rules`: everyone may do everything with resources that no rule is about."""
+        """`acls` returns None until the node has read them. Requests of others than super users then raise KafkaError.
+
+        `allows_without_rules`: everyone may do everything with resources that no rule is about.
+        """
+        self._too_early: set[str] = set()
         self._acls, self._super_users, self._default = acls, frozenset(super_users), allows_without_rules
         self._indexed: Mapping[bytes, AccessControlEntryRecord] = {}
         self._index = AclIndex(())
@@ -39,7 +48,7 @@ class StandardAuthorizer:
     ) -> Collection[Resource]:
         if context.principal in self._super_users:
             return ()
-        self._refresh()
+        self._refresh(context.principal)
         return [resource for resource in resources if not self._allows(context, operation, resource)]
 
     def is_allowed_on_any(self, context: RequestContext, operation: Operation, type: ResourceType) -> bool:
@@ -53,9 +62,18 @@ class StandardAuthorizer:
             decision = self._type_decisions[key] = self._index.allows_any(*key)
         return decision
 
-    def _refresh(self) -> None:
+    def _refresh(self, principal: str) -> None:
         """Apply changed rules. With thousands of them, a new index would take too long."""
         acls, indexed = self._acls(), self._indexed
+        if acls is None:
+            if principal not in self._too_early:
+                self._too_early.add(principal)
+                log.warning(
+                    "%r is refused: until this node has the ACLs from the quorum, it serves only super.users. "
+                    "The users of all nodes must be among them",
+                    principal,
+                )
+            raise KafkaError(errors.UNKNOWN_SERVER_ERROR)
         if acls is not indexed:
             for acl_id in indexed.keys() - acls.keys():
                 self._index.remove(indexed[acl_id])

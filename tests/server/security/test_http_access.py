@@ -12,15 +12,19 @@ from typing import Any
 import pytest
 
 from klamm.http.client import HttpClient
-from klamm.http.message import Request
+from klamm.http.message import Request, Response
 from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
 from klamm.metadata.scram_keys import salted_password
 from klamm.presets.certificates import certificates
 from klamm.reply import Reply
 from klamm.seams import SystemClock, TlsClientNetwork
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
+from klamm.server.config.broker_config import BrokerConfig
+from klamm.server.config.values import ConfigError
+from klamm.server.http_services import http_listener
 from klamm.server.network.policies import Policies
 from klamm.server.security.http_access import HttpAccess
+from klamm.server.security.node_secret import secret_from
 from klamm.server.security.permissions import CLUSTER, Operation
 from tests.served_node import ServedNode, served_node
 from tests.server.security.test_sasl_listener import SETTINGS
@@ -75,7 +79,9 @@ async def test_rules_for_the_host_of_a_client() -> None:
     async with served_node("--http", "0", **SETTINGS) as node:
         broker = node.node.broker
         broker.policies = Policies(authorizer=SimpleNamespace(refused=refused))  # type: ignore[arg-type]
-        service: Any = SimpleNamespace(needs=lambda request: [(Operation.READ, CLUSTER)], respond=lambda request: None)
+        service: Any = SimpleNamespace(
+            needs=lambda request: [(Operation.READ, CLUSTER)], respond=lambda _: Response(200)
+        )
         HttpAccess(broker).guarded(service)(Request("GET", "/", peer="::ffff:10.0.0.1"))
         assert hosts == ["10.0.0.1"]
 
@@ -140,3 +146,33 @@ async def test_https_with_the_certificates_of_the_listener(
                 return 0
 
         assert (await get(files.client, files.client_key), await get()) == expected
+
+
+async def test_other_nodes_have_the_secret(monkeypatch: pytest.MonkeyPatch) -> None:
+    rules = {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:admin"}
+    async with served_node("--http", "0", **SETTINGS, **rules) as node:
+        assert await status(node, {"x-klamm-node": ""}) == 401
+    monkeypatch.setenv("KLAMM_NODE_SECRET", "0123456789abcdef")
+    async with served_node("--http", "0", **SETTINGS, **rules) as node:
+        assert await status(node, {"x-klamm-node": "0123456789abcdef"}) == 200
+        assert await status(node, {"x-klamm-node": "0123456789abcdeä"}) == 401
+        assert await status(node, {"x-klamm-node": "wrong", **basic("alice", "pw")}) == 403
+    with pytest.raises(ConfigError, match=r"KLAMM_NODE_SECRET.*at least 16") as caught:
+        secret_from({"KLAMM_NODE_SECRET": "tiny"})
+    assert "tiny" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("protocols", "expected"),
+    [
+        ("PLAINTEXT PLAINTEXT", "A"),
+        ("PLAINTEXT SSL", "B"),
+        ("SSL SASL_SSL", "B"),
+        ("SASL_PLAINTEXT SASL_SSL", "A"),
+        ("SASL_SSL PLAINTEXT", "A"),
+    ],
+)
+def test_the_services_are_as_closed_as_the_listeners(protocols: str, expected: str) -> None:
+    first, second = protocols.split()
+    settings = {"listeners": "A://:1,B://:2", "listener.security.protocol.map": f"A:{first},B:{second}"}
+    assert http_listener(BrokerConfig.load(overrides=settings)).name == expected

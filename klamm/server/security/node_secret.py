@@ -1,0 +1,83 @@
+"""How nodes recognize each other where klamm, not the user, has set up the connection: by a secret that all have."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+from klamm.kproto.uuids import uuid_text
+from klamm.request import ANONYMOUS
+from klamm.server.config.authorizer_settings import SUPER_USERS, authorizer_settings
+from klamm.server.config.listeners import SECURITY_PROTOCOLS
+from klamm.server.config.profiles import CONTROLLER
+from klamm.server.config.values import ConfigError
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping
+
+    from klamm.sasl_login import SaslLogin
+    from klamm.seams import Entropy
+    from klamm.server.config.broker_config import BrokerConfig
+
+VARIABLE: Final = "KLAMM_NODE_SECRET"
+NODE_USER: Final = "klamm-node"
+NODE_PRINCIPAL: Final = f"User:{NODE_USER}"
+_MODULE: Final = "org.apache.kafka.common.security.plain.PlainLoginModule"
+_PROTOCOL_MAP: Final = "listener.security.protocol.map"
+
+
+def secret_from(environ: Mapping[str, str]) -> str:
+    """The secret in the environment; "" without one. Raises ConfigError."""
+    secret = environ.get(VARIABLE, "").strip()
+    if secret and not re.fullmatch(r"[\w+/=.-]{16,}", secret, re.ASCII):
+        raise ConfigError(VARIABLE, None, "at least 16 letters, digits or signs of +/=._-")
+    return secret
+
+
+def new_secret(entropy: Entropy) -> str:
+    return uuid_text(entropy.uuid())
+
+
+def node_login(secret: str) -> SaslLogin:
+    """For the listeners of `only_for_nodes`."""
+    from klamm.sasl_login import SaslLogin
+
+    return SaslLogin("PLAIN", NODE_USER, secret)
+
+
+def only_for_nodes(listeners: Collection[str], secret: str, given: Mapping[str, str]) -> dict[str, str]:
+    """Settings above `given` with which the named listeners serve only nodes, and these are super users."""
+    login = f'{_MODULE} required username="{NODE_USER}" password="{secret}" user_{NODE_USER}="{secret}";'
+    entries = given.get(_PROTOCOL_MAP, ",".join(f"{name}:{name}" for name in SECURITY_PROTOCOLS)).split(",")
+    kept = [entry for entry in entries if entry.strip() and entry.partition(":")[0].strip().upper() not in listeners]
+    settings = {
+        _PROTOCOL_MAP: ",".join([*kept, *(f"{name}:SASL_PLAINTEXT" for name in listeners)]),
+        "sasl.mechanism.controller.protocol": "PLAIN",
+    }
+    for name in listeners:
+        settings[f"listener.name.{name.lower()}.sasl.enabled.mechanisms"] = "PLAIN"
+        settings[_login_setting(name)] = login
+    if (authorizer := authorizer_settings(given)) is not None:
+        settings[SUPER_USERS] = ";".join(sorted({*authorizer.super_users, NODE_PRINCIPAL}))
+    return settings
+
+
+def for_quorum(secret: str, given: Mapping[str, str]) -> dict[str, str]:
+    """Settings above `given` with which nodes that have no users of their own can form a quorum despite ACLs.
+
+    Until a controller has the ACLs from the quorum, it serves only super users.
+    """
+    authorizer = authorizer_settings(given)
+    protocols = given.get(_PROTOCOL_MAP, "").upper().replace(" ", "")
+    if authorizer is None or ANONYMOUS in authorizer.super_users or re.search(f"{CONTROLLER}:S", protocols):
+        return {}
+    return only_for_nodes([CONTROLLER], secret, given)
+
+
+def is_for_nodes(config: BrokerConfig, listener: str) -> bool:
+    """Whether `only_for_nodes` has set a listener up."""
+    return f'username="{NODE_USER}"' in config.static.get(_login_setting(listener), "")
+
+
+def _login_setting(listener: str) -> str:
+    return f"listener.name.{listener.lower()}.plain.sasl.jaas.config"

@@ -1,0 +1,126 @@
+"""`klamm start --secure`: every port that listens, and what it does for a client without credentials."""
+
+import json
+import os
+import ssl
+import urllib.error
+import urllib.parse
+import urllib.request
+from base64 import b64encode
+from contextlib import suppress
+from http.client import HTTPException
+from pathlib import Path
+
+import pytest
+
+from klamm.kproto.errors import ProtocolError
+from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
+from klamm.wire_client import WireClient
+from tests.cli.test_start_command import run, started
+
+pytestmark = pytest.mark.skipif(not os.path.exists("/proc/net/tcp"), reason="finds the ports in Linux's /proc")
+
+LOGINS = ["plain", "scram", "oauth"]
+WITH_USERS = ["mtls", *LOGINS, *(f"{tls},{login}" for tls in ("tls", "mtls") for login in LOGINS)]
+PRESETS = ["tls", "acl", "tls,acl", *WITH_USERS, *(f"{kinds},acl" for kinds in WITH_USERS)]
+QUICK = [("tls,scram", 1), ("mtls,oauth,acl", 2)]
+
+
+def listening_ports(pids):
+    sockets = {
+        os.path.realpath(link).rpartition("[")[2][:-1] for pid in pids for link in Path(f"/proc/{pid}/fd").iterdir()
+    }
+    tables = [Path("/proc/net", name) for name in ("tcp", "tcp6")]
+    rows = [line.split() for table in tables if table.exists() for line in table.read_text().splitlines()[1:]]
+    return {int(row[1].rpartition(":")[2], 16) for row in rows if row[3] == "0A" and row[9] in sockets}
+
+
+def fetch(url, context, headers=None, body=None):
+    """The status and the body; 0 without a response."""
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
+    try:
+        with opener.open(urllib.request.Request(url, body, headers or {}), timeout=30) as response:
+            return response.status, response.read()
+    except urllib.error.HTTPError as error:
+        with error:
+            return error.code, error.read()
+    except (OSError, HTTPException):
+        return 0, b""
+
+
+def serves_kafka(port, context):
+    with suppress(OSError, ProtocolError), WireClient(f"127.0.0.1:{port}", tls=context) as client:
+        return bool(client.ask(DescribeClusterRequest(), 1, DescribeClusterResponse))
+    return False
+
+
+def port_of(address):
+    return urllib.parse.urlsplit(address if "//" in address else f"//{address}").port
+
+
+def as_admin(kinds, folder):
+    """The TLS context and the headers of an administrator's HTTP requests."""
+    context = ssl.create_default_context(cafile=folder / "ca.pem" if "tls" in kinds else None)
+    if "mtls" in kinds:
+        context.load_cert_chain(folder / "client.pem", folder / "client.key")
+    headers = {"authorization": f"Basic {b64encode(b'admin:admin-secret').decode()}"}
+    if "oauth" in kinds:
+        _, body = fetch(token_url(folder), None, headers, b"grant_type=client_credentials")
+        headers = {"authorization": f"Bearer {json.loads(body)['access_token']}"}
+    return context, headers
+
+
+def token_url(folder):
+    lines = (folder / "client.properties").read_text().splitlines()
+    return dict(line.split("=", 1) for line in lines)["sasl.oauthbearer.token.endpoint.url"]
+
+
+@pytest.mark.parametrize(
+    ("kinds", "brokers"),
+    [*QUICK, *(pytest.param(kinds, brokers, marks=pytest.mark.soak) for kinds in PRESETS for brokers in (1, 3))],
+)
+def test_every_port(tmp_path, kinds, brokers):
+    folder, more = tmp_path / "klamm-secure", ["--brokers", str(brokers)] * (brokers > 1)
+    with started(tmp_path, "--secure", kinds, "--memory", "--http", "0", *more) as (process, ready):
+        pids = {process.pid, *(node["pid"] for node in ready["nodes"])}
+        for_clients = {port_of(address) for address in ready["bootstrap_servers"].split(",")}
+        services = ready["rest"].split(",")
+        issuer = {port_of(token_url(folder))} if "oauth" in kinds else set()
+        for_nodes = listening_ports(pids) - for_clients - set(map(port_of, services)) - issuer
+        assert len(for_nodes) == (0 if brokers == 1 else 2 * brokers)
+
+        stranger = ssl.create_default_context(cafile=folder / "ca.pem") if "tls" in kinds else None
+        asks_users = kinds.removesuffix(",acl") in WITH_USERS
+        assert not any(serves_kafka(port, None) for port in for_nodes)
+        assert {serves_kafka(port, stranger) for port in for_clients} == {not asks_users}
+        expected = 0 if "mtls" in kinds else 401 if asks_users else 200
+        for path in ("/topics", "/subjects", "/metrics", "/api/topics"):
+            assert {fetch(url + path, stranger)[0] for url in services} == {expected}, path
+        if issuer:
+            assert fetch(token_url(folder), None, body=b"grant_type=client_credentials")[0] == 401
+
+        context, headers = as_admin(kinds, folder)
+        avro = {**headers, "content-type": "application/vnd.kafka.avro.v2+json"}
+        for number, url in enumerate(services):
+            body = json.dumps({"value_schema": '"int"', "records": [{"value": number}]}).encode()
+            assert fetch(f"{url}/topics/t", context, avro, body)[0] == 200
+        for url in services:
+            lines = fetch(f"{url}/topics/t/records", context, headers)[1].splitlines()
+            assert [json.loads(line)["value"] for line in lines] == list(range(brokers))
+            assert fetch(f"{url}/api/registry/subjects", context, headers) == (200, b'["t-value"]')
+        if brokers > 1:  # each broker has connections of followers or of the REST API
+            connections = json.loads(fetch(f"{services[0]}/api/connections", context, headers)[1])["connections"]
+            assert {row["broker"] for row in connections} - {1}
+
+        assert not any(b"secret" in Path(f"/proc/{pid}/cmdline").read_bytes() for pid in pids)
+        readable = [path for path in tmp_path.rglob("*") if path.is_file() and path.stat().st_mode & 0o044]
+        assert [path for path in readable if b"-secret" in (data := path.read_bytes()) or b"PRIVATE" in data] == []
+        process.terminate()
+        log = process.communicate()[1]
+    assert [port for port in (*for_nodes, *for_clients, *map(port_of, services)) if f":{port}" not in log] == []
+
+
+def test_a_protected_cluster_restarts_node_by_node(tmp_path):
+    overrides = ["--override", "super.users=User:bob"]
+    with started(tmp_path, "--secure", "scram,acl", "--brokers", "1", "--controllers", "1", *overrides):
+        assert run("cluster", "restart", "--data-dir", str(tmp_path / "klamm-data"), timeout_s=100).returncode == 0

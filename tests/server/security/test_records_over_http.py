@@ -1,0 +1,200 @@
+"""Records of the REST API and the console meet the ACLs, quotas and faults of their user's Kafka requests."""
+
+import asyncio
+import json
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+import pytest
+
+from klamm.faults.fault import Fault
+from klamm.kproto import errors
+from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest
+from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
+from klamm.kproto.messages.create_acls import CreateAclsRequest
+from klamm.kproto.messages.fetch import FetchResponse
+from klamm.metadata.image.acls import ALL, ALLOW, DENY, LITERAL
+from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
+from klamm.server.network.transaction_channels import TransactionChannels
+from klamm.server.security.permissions import CLUSTER, Operation, Resource, ResourceType
+from tests.served_node import served_node
+from tests.server.security.test_http_access import add_scram_user, basic
+from tests.server.security.test_sasl_listener import SETTINGS
+
+JSON = {"content-type": "application/json"}
+ADMIN, ALICE = basic("admin", "secret") | JSON, basic("alice", "pw") | JSON
+TOPIC = Resource(ResourceType.TOPIC, "t")
+READS = {
+    "rest": "/topics/t/records",
+    "page": "/api/records?topic=t",
+    "one": "/api/record?topic=t&partition=0&offset=0",
+    "stream": "/api/records/stream?topic=t",
+    "export": "/api/export?topic=t&format=jsonl",
+}
+WRITES = {
+    "rest": ("/topics/t", {"records": [{"value": "v"}]}),
+    "partition": ("/topics/t/partitions/0", {"records": [{"value": "v"}]}),
+    "console": ("/api/records", {"topic": "t", "value": "v"}),
+}
+
+
+@asynccontextmanager
+async def protected(**settings):
+    """With PLAINTEXT between brokers, before the listener for clients; the topic `t` has a record."""
+    rules = {
+        "authorizer.class.name": STANDARD_AUTHORIZER,
+        "super.users": "User:admin;User:ANONYMOUS",
+        "listeners": "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
+    }
+    async with served_node("--http", "0", **SETTINGS | rules | settings) as node:
+        await node.create("t")
+        await node.produce("t", b"payroll")
+        yield node
+
+
+async def grant(node, operation, resource, permission=ALLOW, user="alice"):
+    row = CreateAclsRequest.AclCreation(
+        resource_type=resource.type, resource_name=resource.name, resource_pattern_type=LITERAL,
+        principal=f"User:{user}", host="127.0.0.0/8", operation=operation, permission_type=permission,
+    )  # fmt: skip
+    assert (await node.ask(CreateAclsRequest(creations=[row]))).results[0].error_code == 0
+
+
+async def readable(node, user):
+    return {name for name, path in READS.items() if b"payroll" in (await node.http("GET", path, headers=user)).body}
+
+
+async def writable(node, user):
+    return {name for name, (path, body) in WRITES.items() if (await node.http("POST", path, body, user)).status == 200}
+
+
+def end_offset(node):
+    return node.node.log_dirs.get("t", 0).log_end_offset
+
+
+@pytest.mark.parametrize("is_led_by_another", [False, True])
+async def test_acls_of_the_topic(monkeypatch, is_led_by_another):
+    if is_led_by_another:
+        monkeypatch.setattr(TransactionChannels, "open", lambda self, *arguments: self._others.open(*arguments))
+    async with protected() as node:
+        assert (await readable(node, ADMIN), await readable(node, {})) == (set(READS), set())
+        await grant(node, Operation.READ, TOPIC)
+        assert (await readable(node, ALICE), await writable(node, ALICE)) == ({"rest"}, set())
+        await grant(node, Operation.ALTER, CLUSTER)
+        assert (await readable(node, ALICE), await writable(node, ALICE)) == (set(READS), set())
+        await grant(node, Operation.WRITE, TOPIC)
+        assert await writable(node, ALICE) == set(WRITES)
+        await grant(node, ALL, TOPIC, DENY)
+        assert (await readable(node, ALICE), await writable(node, ALICE)) == (set(), set())
+        assert end_offset(node) == 1 + len(WRITES)
+        statuses = {name: (await node.http("GET", path, headers=ALICE)).status for name, path in READS.items()}
+        assert statuses == dict.fromkeys(READS, 403) | {"stream": 200}, "a stream of events ends with its error"
+
+
+async def test_the_console_has_the_rights_of_the_registry():
+    schemas, schema = Resource(ResourceType.TOPIC, "_schemas"), {"schema": '"int"'}
+    async with protected() as node:
+
+        async def statuses():
+            read = await node.http("GET", "/api/registry/subjects", headers=ALICE)
+            return read.status, (await node.http("POST", "/api/registry/subjects/s/versions", schema, ALICE)).status
+
+        await grant(node, Operation.ALTER, CLUSTER)
+        assert await statuses() == (403, 403)
+        await grant(node, Operation.READ, schemas)
+        assert await statuses() == (200, 403)
+        await grant(node, Operation.WRITE, schemas)
+        assert await statuses() == (200, 200)
+
+
+@asynccontextmanager
+async def opened(node, target, user, until):
+    """The reader of a response that has come up to the bytes `until`."""
+    reader, writer = await asyncio.open_connection("127.0.0.1", int(node.addresses["rest"].rpartition(":")[2]))
+    writer.write(f"GET {target} HTTP/1.1\r\nhost: localhost\r\nauthorization: {user['authorization']}\r\n\r\n".encode())
+    try:
+        await reader.readuntil(until)
+        yield reader
+    finally:
+        writer.close()
+
+
+@pytest.mark.parametrize(
+    ("target", "denied"),
+    [
+        ("/topics/t/records?follow=1", TOPIC),
+        ("/api/records/stream?topic=t&follow=1", TOPIC),
+        ("/api/records/stream?topic=t&follow=1", CLUSTER),
+        ("/topics/t/records?follow=1", None),
+    ],
+)
+async def test_an_open_stream_ends_with_the_right_or_the_user(target, denied):
+    async with protected() as node:
+        await add_scram_user(node, "bob", "pw")
+        await grant(node, Operation.READ, TOPIC, user="bob")
+        await grant(node, Operation.ALTER, CLUSTER, user="bob")
+        async with (
+            opened(node, target, basic("bob", "pw"), b"payroll") as bob,
+            opened(node, target, ADMIN, b"payroll") as admin,
+        ):
+            if denied is None:
+                deletion = AlterUserScramCredentialsRequest.ScramCredentialDeletion(name="bob", mechanism=1)
+                await node.ask(AlterUserScramCredentialsRequest(deletions=[deletion], upsertions=[]))
+            else:
+                await grant(node, ALL, denied, DENY, "bob")
+            await node.produce("t", b"later")
+            rest = await bob.read()
+            assert b'"error"' in rest and b"later" not in rest
+            await admin.readuntil(b"later")
+
+
+async def test_a_stream_ends_when_kafka_clients_must_authenticate_again():
+    async with protected(**{"connections.max.reauth.ms": "1"}) as node:
+        response = await node.http("GET", "/topics/t/records?follow=1", headers=ADMIN)
+        assert "connections.max.reauth.ms" in json.loads(response.body.splitlines()[-1])["error"]
+
+
+async def test_the_activity_has_only_records_that_the_user_may_read():
+    async with protected() as node:
+        await node.create("u")
+        await grant(node, Operation.ALTER, CLUSTER)
+        await grant(node, Operation.READ, Resource(ResourceType.TOPIC, "u"))
+        async with opened(node, "/api/activity", ALICE, b"ready") as stream:
+            await node.produce("t", b"payroll")
+            await node.produce("u", b"public")
+            assert b"payroll" not in await stream.readuntil(b"public")
+
+
+@pytest.mark.parametrize(
+    ("key", "method", "target", "body"),
+    [
+        *(("producer_byte_rate", "POST", *request) for request in WRITES.values()),
+        *(("consumer_byte_rate", "GET", path, None) for path in READS.values()),
+    ],
+)
+async def test_quotas(monkeypatch, key, method, target, body):
+    async with protected(**{"super.users": "User:admin;User:alice;User:ANONYMOUS"}) as node:
+        row = AlterClientQuotasRequest.EntryData
+        entry = row(
+            entity=[row.EntityData(entity_type="user", entity_name="alice")], ops=[row.OpData(key=key, value=1)]
+        )
+        assert (await node.ask(AlterClientQuotasRequest(entries=[entry]))).entries[0].error_code == 0
+        waits = []
+        monkeypatch.setattr("klamm.server.cluster_client.ClusterClient.delay", lambda _, ms: waits.append(ms))
+        assert (await node.http(method, target, body, ADMIN)).status == 200
+        assert waits == []
+        assert (await node.http(method, target, body, ALICE)).status == 200
+        assert max(waits) > 30_000, "a batch has more than 60 bytes"
+
+
+async def test_faults():
+    async with protected() as node:
+        broker, seen = node.node.broker, []
+
+        def choose(context, request):
+            seen.append((context.principal, context.client_id))
+            return Fault(FetchResponse(error_code=errors.CORRUPT_MESSAGE), is_handled=False)
+
+        broker.policies = broker.policies._replace(faults=SimpleNamespace(choose=choose))
+        assert b"CORRUPT_MESSAGE" in (await node.http("GET", READS["rest"], headers=ADMIN)).body
+        assert seen == [("User:admin", "klamm-rest")]
