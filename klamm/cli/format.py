@@ -111,6 +111,12 @@ def format_node(args: argparse.Namespace) -> tuple[BrokerConfig, Formatted]:
 
     config = load_config(args, os.environ)
     voters = None
+    if args.standalone and "controller" not in config.roles:
+        raise ValueError("--standalone requires a controller: process.roles has only broker")
+    if config.quorum_voters.keys() - {config.node_id} and args.standalone:
+        raise ValueError("--standalone contradicts controller.quorum.voters, which names other voters")
+    if config.quorum_voters and args.initial_controllers:
+        raise ValueError("--initial-controllers cannot be combined with controller.quorum.voters: remove one of them")
     if args.initial_controllers:
         voters = parse_initial_controllers(args.initial_controllers, config.listeners.controller_names[0])
         if "controller" in config.roles and voters.voter(config.node_id) is None:

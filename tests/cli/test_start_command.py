@@ -203,6 +203,21 @@ def test_format_at_an_older_release(tmp_path: Path) -> None:
         assert what in failed.stderr and len(failed.stderr.splitlines()) == 1
 
 
+@pytest.mark.parametrize(
+    ("option", "roles"),
+    [("--standalone", "broker"), ("--standalone", "controller"), ("--initial-controllers=1@a:1:x", "controller")],
+)
+def test_format_refuses_voters_that_would_not_count(tmp_path: Path, option: str, roles: str) -> None:
+    refused = run(
+        "format", "--data-dir", str(tmp_path), option,
+        KAFKA_PROCESS_ROLES=roles, KAFKA_NODE_ID="3" if roles == "broker" else "1",
+        KAFKA_LISTENERS="PLAINTEXT://:1" if roles == "broker" else "CONTROLLER://:1",
+        KAFKA_CONTROLLER_LISTENER_NAMES="CONTROLLER", KAFKA_CONTROLLER_QUORUM_VOTERS="1@a:1,2@b:1",
+    )  # fmt: skip
+    assert refused.stderr.startswith(f"klamm: {option.partition('=')[0]} ")
+    assert list(tmp_path.iterdir()) == []
+
+
 def test_format_as_one_of_three_controllers(tmp_path: Path) -> None:
     ids = ("JEXY6aqzQY-32P5TStzaFg", "MvDxzVmcRsaTz33bUuRU6A", "07R5amHmR32VDA6jHkGbTA")
     voters = ",".join(f"{number}@127.0.0.1:909{number}:{ids[number - 1]}" for number in (1, 2, 3))
