@@ -20,29 +20,36 @@ RUN mkdir compat \
  && find . -name '*.so' -exec strip --strip-unneeded {} +
 
 FROM python
+# Health checks in compose files call these programs of the other images.
+RUN apt-get update -q && apt-get install -y -q --no-install-recommends netcat-openbsd procps \
+ && rm -rf /var/lib/apt/lists/* /var/cache/apt/*.bin
 COPY --from=build /opt/klamm /opt/klamm
-COPY container/klamm-run container/kafka-server-start /opt/klamm/bin/
+COPY container/klamm-run container/klamm-health container/kafka-server-start /opt/klamm/bin/
 COPY container/confluent /etc/confluent/docker/
 COPY container/server.properties /etc/kafka/kafka.properties
 COPY container/server.properties /opt/kafka/config/
 COPY container/server.properties /opt/kafka/config/kraft/
 ENV PATH=/opt/klamm/bin:/opt/kafka/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin PYTHONDONTWRITEBYTECODE=1
 # Start scripts and people write to the folders of the other images, and a new volume takes over the owner of its folder.
+# OpenShift chooses any user, of group 0.
 RUN useradd --uid 1000 --gid 0 --create-home --shell /bin/bash appuser \
- && mkdir -p /etc/kafka/docker /etc/kafka/secrets /opt/kafka/bin /opt/bitnami/kafka/config /mnt/shared/config \
+ && mkdir -p /etc/kafka/docker /etc/kafka/secrets /opt/kafka/bin /opt/bitnami/kafka/config/certs /mnt/shared/config \
       /var/lib/kafka/data /bitnami/kafka/data /bitnami/kafka/config /tmp/kafka-logs /tmp/kraft-combined-logs \
  && for tool in $(/opt/klamm/bin/python -c 'from klamm.cli.kafka_tools import TOOLS; print(*TOOLS)'); do \
       [ -e /opt/klamm/bin/$tool ] || ln -s klamm /opt/klamm/bin/$tool; \
       ln -s /opt/klamm/bin/$tool /usr/bin/$tool && ln -s /opt/klamm/bin/$tool /opt/kafka/bin/$tool.sh; \
     done \
  && ln -s /opt/kafka/bin /opt/bitnami/kafka/bin && ln -s /opt/klamm/bin/klamm-run /etc/kafka/docker/run \
- && set -- /etc/kafka /etc/confluent /opt/kafka /opt/bitnami /mnt/shared /var/lib/kafka /bitnami /tmp/kafka-logs /tmp/kraft-combined-logs \
- && chown -R appuser:root "$@" && chmod -R g+w "$@" \
+ && set -- /home/appuser /etc/kafka /etc/confluent /opt/kafka /opt/bitnami /mnt/shared /var/lib/kafka /bitnami \
+      /tmp/kafka-logs /tmp/kraft-combined-logs \
+ && chown -R appuser:root "$@" && chmod -R g+rwX "$@" \
  # Without bytecode, which the user cannot write, every start compiles klamm.
  && /opt/klamm/bin/python -m compileall -q /opt/klamm/lib
-USER appuser
+# A number: Kubernetes cannot check a name for runAsNonRoot.
+USER 1000
 WORKDIR /home/appuser
 EXPOSE 9092
 VOLUME ["/var/lib/kafka/data"]
-HEALTHCHECK --interval=2s --timeout=5s --start-period=10s --retries=5 CMD test -s /tmp/klamm-ready.json
+# No start period: during one, Docker checks only every 5 s, and older engines have no --start-interval.
+HEALTHCHECK --interval=1s --retries=120 CMD ["klamm-health"]
 CMD ["/etc/kafka/docker/run"]

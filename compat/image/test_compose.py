@@ -9,6 +9,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 import pytest
 from kafka import KafkaConsumer, KafkaProducer
@@ -55,12 +56,12 @@ def compose_command(engine: Engine) -> list[str]:
 
 
 @contextmanager
-def running(name: str, engine: Engine, service: dict[str, str], directory: Path) -> Iterator[list[str]]:
-    """Run a compose file. Yields the addresses of its brokers, on free ports of the host."""
+def running(name: str, engine: Engine, service: dict[str, str], directory: Path, *options: str) -> Iterator[list[str]]:
+    """Run a compose file with `options` of `up`. Yields the addresses of its brokers, on free ports of the host."""
     text = (HERE / "compose" / name).read_text()
     addresses = []
     # Without `listeners`, the broker listens on the ports that it advertises.
-    has_listeners = "_LISTENERS: PLAINTEXT://:" in text or "_LISTENERS=PLAINTEXT://:" in text
+    has_listeners = re.search(r"_LISTENERS(: |=)\w+://:", text)
     for port in re.findall(r'"(\d+):9092"', text):
         free = free_port()
         text = text.replace(f'"{port}:9092"', f'"{free}:{9092 if has_listeners else free}"').replace(
@@ -82,7 +83,7 @@ def running(name: str, engine: Engine, service: dict[str, str], directory: Path)
 
     try:
         with health_checks(engine, project):
-            run("up", "--detach")
+            run("up", "--detach", *options)
             yield addresses
     except BaseException:
         print(run("logs"))
@@ -91,10 +92,12 @@ def running(name: str, engine: Engine, service: dict[str, str], directory: Path)
         run("down", "--volumes", "--timeout", "3")
 
 
-def send_and_read(servers: list[str], topic: str) -> None:
-    with KafkaProducer(bootstrap_servers=servers) as producer:
+def send_and_read(servers: list[str], topic: str, **access: Any) -> None:
+    with KafkaProducer(bootstrap_servers=servers, **access) as producer:
         producer.send(topic, b"a record").get(30)
-    consumer = KafkaConsumer(topic, bootstrap_servers=servers, group_id="readers", auto_offset_reset="earliest")
+    consumer = KafkaConsumer(
+        topic, bootstrap_servers=servers, group_id="readers", auto_offset_reset="earliest", **access
+    )
     assert next(consumer).value == b"a record"
     consumer.close()
 

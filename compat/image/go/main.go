@@ -23,7 +23,7 @@ func main() {
 }
 
 func run(ctx context.Context) error {
-	container, err := kafka.Run(ctx, "klamm:8.3.0")
+	container, err := kafka.Run(ctx, "klamm:8.3.0", kafka.WithClusterID("test-cluster"))
 	defer testcontainers.TerminateContainer(container)
 	if err != nil {
 		return err

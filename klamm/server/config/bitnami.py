@@ -64,13 +64,13 @@ def add_bitnami(image: ImageSettings) -> None:
         image.ignore(_USERS, "no listener has SASL")
 
 
-def mounted_dir(image: ImageSettings) -> str:
+def _mounted_dir(image: ImageSettings) -> str:
     return image.variable("KAFKA_MOUNTED_CONF_DIR") or MOUNTED_DIR
 
 
 def _find(image: ImageSettings, name: str) -> str | None:
     """The path of a file in one of the image's two directories for settings."""
-    return next(filter(os.path.isfile, (f"{mounted_dir(image)}/{name}", f"{CONFIG_DIR}/{name}")), None)
+    return next(filter(os.path.isfile, (f"{_mounted_dir(image)}/{name}", f"{CONFIG_DIR}/{name}")), None)
 
 
 def _value(image: ImageSettings, variable: str) -> str:
@@ -120,7 +120,7 @@ def _add_key_store(image: ImageSettings, kind: str, path: str) -> None:
 def _required(image: ImageSettings, name: str) -> str:
     path = _find(image, name)
     if path is None:
-        places = f"{CONFIG_DIR}/{name} or {mounted_dir(image)}/{name}"
+        places = f"{CONFIG_DIR}/{name} or {_mounted_dir(image)}/{name}"
         raise ConfigError(_TYPE, None, f"the file {places}, as a listener has TLS")
     return path
 

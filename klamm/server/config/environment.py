@@ -137,14 +137,19 @@ def _value(variable: str, text: str) -> str:
         raise ConfigError(variable, None, "four hexadecimal digits after \\u, or \\\\ for a backslash") from None
 
 
+def is_for_bitnami(environ: Mapping[str, str]) -> bool:
+    """Whether a variable is set that only Bitnami's image has."""
+    names = (name for name in environ if name.startswith(PREFIX) and environ[name].strip())
+    return any(name.startswith(BITNAMI_PREFIX) or re.fullmatch(_BITNAMI, name) for name in names)
+
+
 def image_settings(environ: Mapping[str, str], given: Mapping[str, str]) -> ImageSettings | None:
     """What the images' variables for stores and users add to the settings `given`. None without such variables.
 
     Reads the files that they name. Raises ConfigError.
     """
-    names = [name for name in environ if name.startswith(PREFIX) and environ[name].strip()]
-    is_bitnami = any(name.startswith(BITNAMI_PREFIX) or re.fullmatch(_BITNAMI, name) for name in names)
-    if not is_bitnami and STORE_VARIABLES.keys().isdisjoint(names):
+    is_bitnami = is_for_bitnami(environ)
+    if not is_bitnami and STORE_VARIABLES.keys().isdisjoint(environ):
         return None
     from klamm.server.config.bitnami import add_bitnami
     from klamm.server.config.image_variables import ImageSettings, add_stores
