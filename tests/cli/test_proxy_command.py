@@ -13,9 +13,11 @@ from typing import Any
 
 import pytest
 
+from compat.ports import free_port
 from compat.waiting import wait_until_ready
 from klamm.cli.main import main
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
+from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.sasl_login import SaslLogin
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
@@ -140,6 +142,16 @@ def test_a_recorded_password_and_a_client_certificate(tmp_path: Path, capsys: py
         status, out, _ = run("replay", trace, "--to", to, *trusting, *own, capsys=capsys)
         assert (status, out.split(";")[0]) == (0, "3 responses: 3 equal, 0 different")
         assert run("replay", trace, "--to", to, *trusting, capsys=capsys)[0] == 1
+
+
+def test_too_few_node_ports_cause_a_warning(tmp_path: Path) -> None:
+    port = free_port()
+    with Cluster(brokers=3) as three:
+        proxy = ProxyProcess(tmp_path, three.nodes[1].bootstrap_servers, "--node-ports", f"{port}-{port}")
+        with WireClient(proxy.address) as client:
+            brokers = client.ask(MetadataRequest(topics=[]), 12, MetadataResponse).brokers
+        assert port in {broker.port for broker in brokers}
+        assert proxy.stop()[1].count("the range of node ports is too small") == 1
 
 
 def test_a_signal_releases_what_is_held(cluster: Cluster, tmp_path: Path) -> None:

@@ -87,8 +87,10 @@ def _add_stores(image: ImageSettings) -> None:
         raise ConfigError(_TYPE, image.variable(_TYPE), "JKS or PEM")
     key_name, trust_name = (f"certs/kafka.{store}.{kind.lower()}" for store in ("keystore", "truststore"))
     key_store, trust_store = _find(image, key_name), image.variable(_TRUST_STORE) or _find(image, trust_name)
-    if not image.has(*_KEY_STORE) or (key_store and trust_store):
-        if not image.variable(_CLIENT_AUTH):
+    needs_key = any(image.listeners[name].endswith("SSL") for name in image.opened) and not image.has(*_KEY_STORE)
+    if needs_key or (key_store and trust_store):
+        # With a mounted file, the image adds no settings.
+        if not image.variable(_CLIENT_AUTH) and not os.path.isfile(f"{_mounted_dir(image)}/server.properties"):
             image.add_default(_DEFAULT, CLIENT_AUTH, "required")
         if not any(name in image.texts for name in _KEY_STORE):
             _add_key_store(image, kind, _required(image, key_name))
@@ -180,7 +182,7 @@ def _add_listener(image: ImageSettings, listener: str, kind: str | None, has_use
     ):
         image.add_default(_DEFAULT, prefix + _MECHANISMS, own)
     for mechanism in image.entries(prefix + _MECHANISMS) or image.entries(_MECHANISMS):
-        if mechanism not in _MODULES:
+        if mechanism not in _MODULES or (listener not in image.opened and mechanism != own):
             continue
         name = f"{prefix}{mechanism.lower()}.sasl.jaas.config"
         is_open = name not in image.texts and not uses_file

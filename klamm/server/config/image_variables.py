@@ -32,8 +32,11 @@ class ImageSettings:
         """(mechanism, user) -> password, for a new cluster."""
         pairs = (pair.upper().rpartition(":") for pair in self.entries(PROTOCOL_MAP))
         mapped = {name.strip(): protocol.strip() for name, _, protocol in pairs}
-        entries = [entry for name in (LISTENERS, ADVERTISED, CONTROLLER_NAMES) for entry in self.entries(name)]
-        names = [entry.partition("://")[0].upper() for entry in entries]
+        self.opened = [
+            entry.partition("://")[0].upper() for entry in self.entries(LISTENERS) + self.entries(ADVERTISED)
+        ]
+        """The names of the node's own listeners."""
+        names = [*self.opened, *map(str.upper, self.entries(CONTROLLER_NAMES))]
         self.listeners = {name: mapped.get(name, name) for name in names}
         """Name -> security protocol, for the listeners that the node opens or connects to."""
         self.known_listeners = mapped | self.listeners

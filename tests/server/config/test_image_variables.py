@@ -130,6 +130,23 @@ def test_bitnamis_stores_and_its_demand_for_certificates(folder: Path, place: st
     assert load(TLS, TLS_TRUSTSTORE_FILE="/other.jks").get("ssl.truststore.location") == "/other.jks"
 
 
+def test_a_mounted_file_gets_no_demand_for_certificates(folder: Path) -> None:
+    write(folder, "certs/kafka.keystore.jks", "certs/kafka.truststore.jks", "mounted/server.properties")
+    assert load(TLS).get("ssl.client.auth") == "none"
+
+
+def test_a_broker_needs_no_key_and_no_users_for_the_listener_of_controllers() -> None:
+    broker = {
+        "CFG_NODE_ID": "2",
+        "CFG_PROCESS_ROLES": "broker",
+        "CFG_LISTENERS": "INNER://:9094",
+        "CFG_LISTENER_SECURITY_PROTOCOL_MAP": "CONTROLLER:SASL_SSL,INNER:PLAINTEXT",
+        "CFG_LISTENER_NAME_CONTROLLER_PLAIN_SASL_JAAS_CONFIG": OWN_MODULE,
+    }
+    config = load(CLUSTER | broker)
+    assert (options(config, "CONTROLLER"), config.scram_users) == ({"user_own": "word"}, {})
+
+
 def test_own_stores_get_no_default_of_bitnami_but_its_variables() -> None:
     own = TLS | {"CFG_SSL_KEYSTORE_LOCATION": "/own.jks"}
     assert load(own).get("ssl.client.auth") == "none"
