@@ -44,6 +44,7 @@ class LogReader:
         end_offset: int,
         aborted: bool,
         copied: bool,
+        is_cut: bool,
     ) -> FetchData:
         """See `PartitionLog.read`. Raises OSError, and KafkaError: CORRUPT_MESSAGE."""
         found = self.position_of(offset)
@@ -55,10 +56,12 @@ class LogReader:
             bound = self.position_of(end_offset)
             if bound is not None and bound[0] is segment:
                 end = bound[1]
-        limit = position + max_bytes
+        limit, rest = position + max_bytes, 0
         if end > limit:
             end = segment.boundary(position, limit)
-            if end == position:
+            if is_cut and end > position:
+                rest = limit - end
+            elif end == position:
                 if not min_one:
                     return EMPTY
                 end = position + segment.batch_size_at(position)
@@ -68,7 +71,8 @@ class LogReader:
             self._remember(segment.base_offset_at(end), segment, end)
         elif segment is log.active_segment:
             self._remember(log.log_end_offset, segment, end)
-        data = segment.peek(position, end - position) if copied else segment.lend(position, end - position)
+        size = end - position + rest
+        data = segment.peek(position, size) if copied else segment.lend(position, size)
         if not aborted:
             return FetchData(data)
         return FetchData(data, self._aborted(log, segment, offset, end))

@@ -207,11 +207,13 @@ class PartitionLog:
         max_offset: int | None = None,
         aborted: bool = False,
         copied: bool = False,
+        is_cut: bool = False,
     ) -> FetchData:
         """Whole batches from the one with `offset`, below `max_offset` (default: the high watermark).
 
         Returns at most `max_bytes`, but with `min_one` at least one batch of any size. `aborted` adds the aborted
         transactions among them. Only the kernel may touch the data, unless `copied` requests a copy for this process.
+        `is_cut` fills `max_bytes` with the start of the next batch, as Kafka does.
         Raises KafkaError: OFFSET_OUT_OF_RANGE, CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR.
         """
         if offset < self.log_start_offset or offset > self.log_end_offset:
@@ -225,7 +227,7 @@ class PartitionLog:
         if self.log_dir.failure is not None:
             raise self.log_dir.storage_error()
         try:
-            return self.reader.read(self, offset, max_bytes, min_one, end_offset, aborted, copied)
+            return self.reader.read(self, offset, max_bytes, min_one, end_offset, aborted, copied, is_cut)
         except OSError as error:
             raise self.log_dir.fail(error) from error
 

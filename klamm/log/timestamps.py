@@ -28,11 +28,11 @@ class TimestampOffset(NamedTuple):
     leader_epoch: int
 
 
-def offset_for_timestamp(log: PartitionLog, timestamp: int) -> TimestampOffset | None:
+def offset_for_timestamp(log: PartitionLog, timestamp: int, *, goes_on: bool = True) -> TimestampOffset | None:
     """The first record at or above `timestamp`, from the log start offset on; None if there is none.
 
-    The first is the one with the lowest offset, as timestamps need not increase. Raises CorruptBatch; KafkaError:
-    KAFKA_STORAGE_ERROR.
+    The first is the one with the lowest offset, as timestamps need not increase. Without `goes_on`, only the first
+    segment with such a timestamp is searched, as in Kafka. Raises CorruptBatch; KafkaError: KAFKA_STORAGE_ERROR.
     """
     try:
         for segment in log.segments:
@@ -42,6 +42,8 @@ def offset_for_timestamp(log: PartitionLog, timestamp: int) -> TimestampOffset |
                 # As for reads, batches in the range of the next segment do not count.
                 if found is not None and (following is None or found.offset < following.base_offset):
                     return found
+                if not goes_on:
+                    break
     except OSError as error:
         raise log.log_dir.fail(error) from error
     return None

@@ -57,6 +57,7 @@ class Broker:
         "fetch_max_bytes",
         "fetch_sessions",
         "groups",
+        "is_lenient",
         "lifecycle",
         "listeners",
         "log_dirs",
@@ -106,6 +107,8 @@ class Broker:
     producer_ids: ProducerIds
     fetch_sessions: FetchSessions
     fetch_max_bytes: int
+    is_lenient: bool
+    """`klamm.lenient`: requests may succeed where Kafka makes a client retry or do without."""
     """The limit for a Fetch response, whatever the client accepts."""
     log_dirs: LogDirs
     batch_checks: BatchChecks
@@ -130,6 +133,7 @@ class Broker:
         self._shares = None
         self._transactions = None
         self.policies = None
+        self.is_lenient = False
         self.request_counts = RequestCounts()
 
     @property

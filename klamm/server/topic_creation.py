@@ -35,6 +35,7 @@ _INTERNAL: Final = {
 
 SCHEMAS_TOPIC: Final = "_schemas"
 
+_REPLICAS: Final = "default.replication.factor"
 _DELETED_MAX: Final = 10000
 """The number of remembered names of deleted topics."""
 TOPICS_PER_STEP: Final = 64
@@ -55,9 +56,9 @@ class TopicCreation:
         self.auto_create = config.bool("auto.create.topics.enable")
         metadata.add_publisher(self._publish)
 
-    def create(self, names: Sequence[str]) -> Work[MetadataImage]:
+    def create(self, names: Sequence[str], *, waits: bool = True) -> Work[MetadataImage]:
         """Request the creation of topics that do not exist. Returns the image for the response: the one that has them,
-        or the current one after a moment.
+        or the current one after a moment. Without `waits` it is the one before the creation, as in Kafka.
 
         The first response after a deletion does not have the topic, as in Kafka: a client may be checking that the
         deletion is complete, and must not see the new topic.
@@ -76,7 +77,7 @@ class TopicCreation:
             self._creating.update(requested)
             request = CreateTopicsRequest(topics=topics, timeout_ms=30000)
             self._controller.send(request).then(lambda result: self._created(requested, result))
-        if deleted:
+        if deleted or not waits:
             return before
         exists = self._metadata.image.topics.by_name
         missing = [name for name in names if name in self._creating and name not in exists]
@@ -116,9 +117,10 @@ class TopicCreation:
     def _creatable(self, name: str) -> Creatable:
         if name == SCHEMAS_TOPIC:
             count = self._config.int("offsets.topic.replication.factor")
-            return schemas_topic(count if count <= len(self._metadata.image.cluster.brokers) else -1)
+            return schemas_topic(count if count <= len(self._metadata.image.cluster.brokers) else self._own(_REPLICAS))
         if name not in INTERNAL_TOPICS:
-            return Creatable(name=name, num_partitions=-1, replication_factor=-1, assignments=[], configs=[])
+            count, factor = self._own("num.partitions"), self._own(_REPLICAS)
+            return Creatable(name=name, num_partitions=count, replication_factor=factor, assignments=[], configs=[])
         partitions, replicas = _INTERNAL[name]
         return Creatable(
             name=name,
@@ -129,6 +131,10 @@ class TopicCreation:
                 Creatable.CreatableTopicConfig(name=key, value=value) for key, value in self._internal_configs(name)
             ],
         )
+
+    def _own(self, name: str) -> int:
+        """A default for new topics if this broker's configuration has it; -1 leaves it to the controller."""
+        return self._config.int(name) if self._config.is_set(name) else -1
 
     def _internal_configs(self, name: str) -> list[tuple[str, str]]:
         """The configs that Kafka's coordinators request for their topics."""

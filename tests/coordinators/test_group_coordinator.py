@@ -133,6 +133,9 @@ async def test_settings_are_read_by_kafkas_names() -> None:
                 "group.streams.max.size": 14,
             }[name]
 
+        def bool(self, name):
+            return {"klamm.lenient": True}[name]
+
         def string(self, name: str) -> str:
             return {"group.consumer.migration.policy": "Upgrade"}[name]
 
@@ -143,7 +146,7 @@ async def test_settings_are_read_by_kafkas_names() -> None:
             }[name]
 
     consumer = ConsumerSettings(False, 10, ("range", "uniform"), True, False, 11)
-    share, streams = ShareSettings(12, 13), StreamsSettings(False, 14)
+    share, streams = ShareSettings(12, 13), StreamsSettings(False, 14, True)
     assert group_settings(Config()) == GroupSettings(
         1, 2, 3, 4, 300000, 5, 360000, 7, 0, 8, 9, consumer, share, streams
     )

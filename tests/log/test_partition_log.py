@@ -51,6 +51,9 @@ def test_reads(lab: Any) -> None:
     assert offsets(log.read(0, 2 * one + one - 1).data) == [(0, 2), (3, 5)]
     assert offsets(log.read(0, one - 1).data) == [(0, 2)], "at least one batch"
     assert offsets(log.read(3, 0).data) == [(3, 5)]
+    cut = [len(log.read(0, limit, is_cut=True, max_offset=9).data) for limit in (1, one + 7, 4 * one)]
+    assert cut == [one, one + 7, 3 * one]
+    assert len(log.read(0, one + 7).data) == one
     assert log.read(0, one - 1, min_one=False).data == b""
     assert offsets(log.read(0, one, min_one=False).data) == [(0, 2)]
     assert offsets(log.read(0, 1 << 20, max_offset=6).data) == [(0, 2), (3, 5)]

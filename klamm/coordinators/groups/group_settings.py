@@ -17,6 +17,8 @@ class GroupConfig(Protocol):
 
     def strings(self, name: str, /) -> tuple[str, ...]: ...
 
+    def bool(self, name: str, /) -> bool: ...
+
 
 class ConsumerSettings(NamedTuple):
     """For groups of the consumer protocol. Defaults are Kafka's."""
@@ -47,6 +49,8 @@ class StreamsSettings(NamedTuple):
     is_enabled: bool = True
     """Whether group.coordinator.rebalance.protocols has the protocol."""
     max_size: int = 2147483647
+    repeats_tasks: bool = False
+    """Whether a member gets its tasks again when its heartbeat names others (`klamm.lenient`)."""
 
 
 class GroupSettings(NamedTuple):
@@ -98,6 +102,7 @@ def group_settings(config: GroupConfig) -> GroupSettings:
         streams=StreamsSettings(
             is_enabled="streams" in config.strings("group.coordinator.rebalance.protocols"),
             max_size=config.int("group.streams.max.size"),
+            repeats_tasks=config.bool("klamm.lenient"),
         ),
     )
 

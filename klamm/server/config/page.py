@@ -12,7 +12,6 @@ from klamm.server.config.definitions import Kind, definitions, documentation
 from klamm.server.config.effects.effect import EFFECTIVE, NO_EFFECT, Effect
 from klamm.server.config.effects.lookup import effects
 from klamm.server.config.keys import INT_MAX, LONG_MAX, ConfigKey, Required
-from klamm.server.config.profiles import PROFILES, TEST
 from klamm.server.config.values import render
 
 _INTRODUCTION: Final = """\
@@ -34,11 +33,8 @@ klamm has the settings of Kafka, with the same names. This page lists their effe
 Kafka requires `process.roles`. Without it klamm starts a single node as broker and controller, with all settings that
 such a node needs.
 
-With `--profile test`, the default of `klamm start`, some defaults differ from Kafka's, so that a single node is a
-complete cluster and tests do not have to wait. `--profile kafka` has Kafka's defaults:
-
-| setting | `--profile test` | Kafka |
-| --- | --- | --- |
+The defaults here are Kafka's. [The profile `test`](running.md#what-the-test-profile-relaxes), the default of
+`klamm start`, changes some of them.
 """
 
 _GROUPS: Final[Mapping[str, str]] = {
@@ -69,12 +65,7 @@ _RESOURCES: Final[tuple[tuple[str, str, tuple[Kind, ...]], ...]] = (
 
 def page() -> str:
     """The text of the page."""
-    return "".join((_INTRODUCTION, *_profile(), *_nodes(), *_resources()))
-
-
-def _profile() -> Iterator[str]:
-    for name, text in sorted(PROFILES[TEST].items()):
-        yield f"| `{name}` | {text} | {_default(definitions(defs.BROKER)[name])} |\n"
+    return "".join((_INTRODUCTION, *_nodes(), *_resources()))
 
 
 def _nodes() -> Iterator[str]:

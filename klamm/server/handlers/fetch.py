@@ -80,6 +80,8 @@ class _Reading:
         if fetch.session is not None and not fetch.incremental:
             fetch.session.owner = context.principal
         self._max_bytes = min(request.max_bytes, broker.fetch_max_bytes)
+        if broker.policies is not None and broker.policies.quotas is not None:
+            self._max_bytes = int(min(self._max_bytes, broker.policies.quotas.fetch_bytes_max(context)))
         self._size = 0
 
     def begin(self) -> None:
@@ -168,6 +170,7 @@ class _Reading:
                 max_offset=end,
                 aborted=aborted,
                 copied=self._context.is_encrypted,
+                is_cut=not self._broker.is_lenient,
             )
             if limit < 0:
                 raise KafkaError(errors.UNKNOWN_SERVER_ERROR, f"cannot read {limit} bytes")

@@ -39,13 +39,13 @@ def handle(broker: Broker, context: RequestContext, request: FindCoordinatorRequ
     keys = request.coordinator_keys if context.api_version >= _BATCH_SINCE else [request.key]
     topic = _TOPICS.get(request.key_type)
     if topic is None:
-        message = f"No coordinator type has the number {request.key_type}."
+        message = errors.info(errors.INVALID_REQUEST).message
         return _answer(context, [_none(key, errors.INVALID_REQUEST, message) for key in keys])
     if request.key_type == _SHARE and context.api_version < _SHARE_SINCE:
         return _answer(context, [_none(key, errors.INVALID_REQUEST) for key in keys])
     image = broker.metadata.image
     if keys and topic not in image.topics.by_name:
-        image = yield from broker.topics.create([topic])
+        image = yield from broker.topics.create([topic], waits=broker.is_lenient)
     if _is_opening(broker, image, topic):
         yield broker.replicas.applied()
     found = _find_all(broker, image, context, request.key_type, topic, keys)

@@ -24,8 +24,7 @@ def handle(broker: Broker, context: RequestContext, request: InitProducerIdReque
     has_id = request.producer_id != -1
     if has_id != (request.producer_epoch != -1):
         return _response(InitializedProducer(errors.INVALID_REQUEST))
-    available = broker.producer_ids.when_available(_nothing)
-    if isinstance(available, Reply):
+    if broker.is_lenient and isinstance(available := broker.producer_ids.when_available(_nothing), Reply):
         yield available
     if request.transactional_id is None:
         return _response(_new(broker))

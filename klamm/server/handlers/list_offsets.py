@@ -16,9 +16,11 @@ from klamm.log import timestamps
 from klamm.request import RequestContext
 from klamm.server.broker import Broker
 from klamm.server.replication.partition import Partition
+from klamm.server.replication.replica import Replica
 from klamm.steps import Pace, Work
 
 _CONSUMER: Final = -1
+_DEBUGGER: Final = -2
 LATEST: Final = -1
 EARLIEST: Final = -2
 MAX_TIMESTAMP: Final = -3
@@ -50,9 +52,9 @@ def handle(broker: Broker, context: RequestContext, request: ListOffsetsRequest)
                 if context.api_version < _SINCE.get(query.timestamp, 0) or query.timestamp < EARLIEST_PENDING_UPLOAD:
                     raise KafkaError(errors.UNSUPPORTED_VERSION)
                 epoch = query.current_leader_epoch
-                partition = broker.replicas.at_epoch(topic.name, query.partition_index, epoch)
+                partition = _replica(broker, request, topic.name, query.partition_index, epoch)
                 end = _visible_end(partition, request)
-                found = _look_up(partition, query.timestamp, end, context.api_version)
+                found = _look_up(partition, query.timestamp, end, context.api_version, broker.is_lenient)
                 result.timestamp, result.offset = found[:2]
                 if context.api_version >= 4:
                     result.leader_epoch = found[2]
@@ -63,22 +65,33 @@ def handle(broker: Broker, context: RequestContext, request: ListOffsetsRequest)
     )
 
 
-def _visible_end(partition: Partition, request: ListOffsetsRequest) -> int:
+def _replica(broker: Broker, request: ListOffsetsRequest, topic: str, index: int, leader_epoch: int) -> Replica:
+    """The leader, and for debuggers any replica. Raises KafkaError."""
+    if request.replica_id != _DEBUGGER:
+        return broker.replicas.at_epoch(topic, index, leader_epoch)
+    replica = broker.replicas.readable(topic, index)
+    if code := replica.check_epoch(leader_epoch):
+        raise KafkaError(code)
+    return replica
+
+
+def _visible_end(partition: Replica, request: ListOffsetsRequest) -> int:
     """The latest offset: for consumers by their isolation level, for followers and debuggers the end of the log."""
     if request.replica_id != _CONSUMER:
         return partition.log.log_end_offset
     return partition.visible_end(request.isolation_level)
 
 
-def _look_up(partition: Partition, timestamp: int, end: int, version: int) -> tuple[int, int, int]:
+def _look_up(partition: Replica, timestamp: int, end: int, version: int, is_lenient: bool) -> tuple[int, int, int]:
     """(timestamp, offset, leader epoch) for a requested timestamp; -1 each if there is none.
 
     Without tiered storage the local log start is the log start, and no segment is or will be uploaded. Raises
     KafkaError while a new leader does not know which records of older epochs are committed: its offset could go back.
     """
     log = partition.log
+    is_behind = isinstance(partition, Partition) and partition.is_behind_its_epoch(end)
     if timestamp == LATEST:
-        if partition.is_behind_its_epoch(end):
+        if is_behind:
             raise _not_available(version)
         return -1, end, partition.leader_epoch
     if timestamp in (EARLIEST, EARLIEST_LOCAL):
@@ -86,10 +99,12 @@ def _look_up(partition: Partition, timestamp: int, end: int, version: int) -> tu
     if timestamp in (LATEST_TIERED, EARLIEST_PENDING_UPLOAD):
         return -1, -1, -1
     found = (
-        timestamps.max_timestamp(log) if timestamp == MAX_TIMESTAMP else timestamps.offset_for_timestamp(log, timestamp)
+        timestamps.max_timestamp(log)
+        if timestamp == MAX_TIMESTAMP
+        else timestamps.offset_for_timestamp(log, timestamp, goes_on=is_lenient)
     )
     if found is None or found.offset >= end:
-        if found is not None and partition.is_behind_its_epoch(end):
+        if found is not None and is_behind:
             raise _not_available(version)
         return -1, -1, -1
     return found.timestamp, found.offset, found.leader_epoch

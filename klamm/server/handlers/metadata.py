@@ -64,7 +64,7 @@ def handle(broker: Broker, context: RequestContext, request: MetadataRequest) ->
     if request.allow_auto_topic_creation and broker.topics.auto_create:
         missing = yield from _to_create(image, requested)
         if missing:
-            image = yield from broker.topics.create(missing)
+            image = yield from broker.topics.create(missing, waits=broker.is_lenient)
             cases = CaseCollisions(image)
     # If there is a topic id, names are ignored. Each topic is in the response once.
     requested = [a for a in requested if a.topic_id != ZERO] or requested

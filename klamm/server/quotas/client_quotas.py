@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from klamm.kproto import apis
 from klamm.metadata.image.client_quotas import CLIENT_ID, USER
 from klamm.server.quotas import mutations
 from klamm.server.quotas.quota import Quota
@@ -63,7 +65,11 @@ def limit_of(limits: Limits, key: str, user: str, client_id: str) -> tuple[_Clie
 class MetadataQuotas:
     """A `ClientQuotas`."""
 
-    def __init__(self, clock: Clock, limits: Callable[[], Limits], windows: Windows, mutations: Windows) -> None:
+    def __init__(
+        self, clock: Clock, limits: Callable[[], Limits], windows: Windows, mutations: Windows, is_lenient: bool = False
+    ) -> None:
+        """`is_lenient`: a fetch over the quota gets its records, and the client waits afterwards."""
+        self._is_lenient = is_lenient
         self._clock, self._limits, self._windows, self._mutation_windows = clock, limits, windows, mutations
         self._rates: dict[tuple[str, _Client], Rate] = {}
         self._buckets: dict[_Client, TokenBucket] = {}
@@ -77,9 +83,25 @@ class MetadataQuotas:
             waits.append(self._excess_ms(PRODUCER, user, client_id, usage.request_bytes))
         elif quota is Quota.FETCH:
             waits.append(self._excess_ms(CONSUMER, user, client_id, _fetched_bytes(usage.response)))
+            if round(max(waits)) and not self._is_lenient and context.api_key == apis.FETCH:
+                self._withhold(user, client_id, usage.response)
         elif quota is Quota.CONTROLLER_MUTATION:
             waits.append(usage.mutation_ms)
         return round(max(waits))
+
+    def fetch_bytes_max(self, context: RequestContext) -> float:
+        found = limit_of(self._limits(), CONSUMER, context.principal.partition(":")[2], context.client_id or "")
+        if found is None or self._is_lenient:
+            return math.inf
+        return found[1] * max(self._windows.number - 1, 1) * self._windows.size_ms / 1000
+
+    def _withhold(self, user: str, client_id: str, response: Any) -> None:
+        """As in Kafka, a throttled fetch has no records, and they do not count."""
+        if (found := limit_of(self._limits(), CONSUMER, user, client_id)) is not None:
+            self._rates[CONSUMER, found[0]].take_back(_fetched_bytes(response))
+        for topic in getattr(response, "responses", ()):
+            for partition in topic.partitions:
+                partition.records = b""
 
     def _excess_ms(
         self, key: str, user: str, client_id: str, amount: float, wait_max_ms: float = float("inf")

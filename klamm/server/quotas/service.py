@@ -47,6 +47,7 @@ class ClientQuotaService(Service):
                 lambda: broker.metadata.image.client_quotas,
                 _windows(broker.config, "quota"),
                 _windows(broker.config, "controller.quota"),
+                broker.is_lenient,
             )
         return self._quotas
 

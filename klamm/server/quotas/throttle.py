@@ -58,6 +58,10 @@ class ClientQuotas(Protocol):
         """Count what a request has used; returns for how long its client must not send another one."""
         ...
 
+    def fetch_bytes_max(self, context: RequestContext) -> float:
+        """The largest response to a fetch that the client's quota lets through."""
+        ...
+
     def admit(
         self, context: RequestContext, usage: Usage, request: Message, topics: TopicsImage, default_count: int
     ) -> tuple[Message, Sequence[Any]]:

@@ -40,7 +40,7 @@ _BATCH_BYTES_MAX: Final = 1 << 20
 _BATCH_RECORDS_MAX: Final = 250
 """Larger batches would block the event loop. A single record can be as large as the topic allows."""
 _DECOMPRESSED_BYTES_MAX: Final = 16 << 20
-"""Records of larger batches are not copied, unless the topic accepts that size."""
+"""Records of larger batches are not copied, unless the topic accepts that size. Kafka has only the topic's limit."""
 _READ_BYTES: Final = 16384
 _REFUSED: Final = frozenset({errors.MESSAGE_TOO_LARGE, errors.RECORD_LIST_TOO_LARGE, errors.INVALID_RECORD})
 """Errors that may concern only some records of a batch."""
@@ -89,7 +89,7 @@ class DeadLetters:
     def _write(self, letter: DeadLetter, settings: ShareGroupSettings) -> Work[None]:
         yield
         name, failures = settings.dead_letter_topic, 0
-        outbox = _Outbox(letter, settings.copies_dead_letters, self._broker.clock.time_ms())
+        outbox = _Outbox(letter, settings.copies_dead_letters, self._broker.clock.time_ms(), self._broker.is_lenient)
         while outbox.left:
             try:
                 yield from self._write_batch(name, letter.partition.index, outbox)
@@ -171,7 +171,8 @@ def _response(reply: Reply[Any]) -> Work[Any]:
 class _Outbox:
     """The records of one `DeadLetter` that the topic does not have yet."""
 
-    def __init__(self, letter: DeadLetter, has_copies: bool, now_ms: int) -> None:
+    def __init__(self, letter: DeadLetter, has_copies: bool, now_ms: int, is_lenient: bool) -> None:
+        self._opened_bytes_max = _DECOMPRESSED_BYTES_MAX if is_lenient else 0
         self.left = letter.last - letter.first + 1
         self.lost, self.reason = 0, ""
         self._letter, self._now_ms = letter, now_ms
@@ -250,7 +251,7 @@ class _Outbox:
                 if batch.base_offset > last:
                     return
                 with suppress(KafkaError):
-                    records = iter_records(batch, max(self._max_bytes, _DECOMPRESSED_BYTES_MAX))
+                    records = iter_records(batch, max(self._max_bytes, self._opened_bytes_max))
                     yield from (record for record in records if offset <= record.offset <= last)
                 offset = batch.next_offset
 

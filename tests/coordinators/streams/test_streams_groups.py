@@ -47,7 +47,7 @@ def test_a_task_has_one_owner_at_any_time() -> None:
 
 def test_lost_responses_are_repeated() -> None:
     """Whether the member would have got another epoch with its tasks or not."""
-    lab = StreamsLab(t=4)
+    lab = StreamsLab(GroupSettings(streams=StreamsSettings(repeats_tasks=True)), t=4)
     one, two = lab.thread("a").join(), lab.thread("b").join()
     assert one.beat() == one.beat() == 0
     for partitions in ([2, 3], [0, 1, 2, 3]):

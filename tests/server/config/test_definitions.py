@@ -40,7 +40,7 @@ def keys_where(wanted: Callable[[dict[str, Any]], bool] = lambda row: True) -> p
 
 @pytest.mark.parametrize("kind", TABLES)
 def test_the_same_names(kind: Kind) -> None:
-    assert sorted(defs.definitions(kind)) == sorted(row["name"] for row in TABLES[kind])
+    assert sorted(defs.definitions(kind).keys() - {"klamm.lenient"}) == sorted(row["name"] for row in TABLES[kind])
 
 
 @keys_where()

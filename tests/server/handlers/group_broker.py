@@ -88,7 +88,7 @@ class _Topics:
         self.fails = False
         self.created: list[str] = []
 
-    def create(self, names: list[str]) -> Work[MetadataImage]:
+    def create(self, names: list[str], waits: bool = True) -> Work[MetadataImage]:
         if not self.fails:
             self.created += names
             self._metadata.apply(*(record for name in names for record in topic_records(name, PARTITIONS)))
@@ -124,7 +124,7 @@ class GroupBroker:
         for name, partitions in topics.items():
             self.metadata.apply(*topic_records(name, partitions))
         self.topics = _Topics(self.metadata)
-        self.node_id = 1
+        self.node_id, self.is_lenient = 1, True
         self.replicas = _Replicas()
         self.groups = GroupCoordinator(SETTINGS, self.clock, SeededEntropy(1), lambda: PARTITIONS)
         ports = CoordinatorPorts(lambda: PARTITIONS, lambda: self.metadata.image, lambda: 1, _no_channel)

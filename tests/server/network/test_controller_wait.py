@@ -40,6 +40,7 @@ class Lab:
         self.image, self.controller_id, self._publishers = EMPTY, 9, []
         self.channels, self.metadata = SimpleNamespace(clock=self.clock), self
         self.broker: Any = SimpleNamespace(metadata=self, cluster_id="c", node_id=1, encoded_topics={})
+        self.broker.is_lenient = True
         self.broker.groups = SimpleNamespace(partition_for=lambda key: 0)
         self.broker.replicas = SimpleNamespace(leads=lambda topic, index: True)
         config = BrokerConfig.load(profile="test")

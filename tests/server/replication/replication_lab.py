@@ -102,6 +102,7 @@ class LabBroker:
         )
         broker.verification = TransactionVerification(self.replicas, self.partitions_to_txn, settings, clock, retries)
         broker.fetch_sessions, broker.fetch_max_bytes = FetchSessions(100, entropy), 1 << 30
+        broker.is_lenient = True
         self.listener = Listener(
             Dispatcher(broker, "PLAINTEXT", apis.BROKER),
             TcpNetwork(),

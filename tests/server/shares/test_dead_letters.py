@@ -161,6 +161,8 @@ def copied_sizes(world: World, count: int) -> list[tuple[int, int | None]]:
         ({}, {"max.message.bytes": "3000000"}, [10, 2_000_000, 10], []),
         ({}, {"max.message.bytes": "3000000", "segment.bytes": "1048576"}, [10, 2_000_000, 10], [1]),
         ({}, {}, [10, 17_000_000], [0, 1]),
+        ({"klamm.lenient": "false"}, {}, [10, 2_000_000, 10], [0, 1, 2]),
+        ({"klamm.lenient": "false"}, {"max.message.bytes": "3000000"}, [10, 2_000_000, 10], []),
     ],
 )
 def test_batches_fit_the_topic(

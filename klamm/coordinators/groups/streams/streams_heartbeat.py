@@ -154,7 +154,7 @@ class StreamsHeartbeat:
         status = statuses(group, moved, application.configured, delay, values.required_tags)
         has_new_tasks = request.member_epoch == JOINS or moved.assigned != member.assigned
         # Kafka does not repeat a lost response, and nobody processes the tasks that were in it.
-        is_wrong = owned is not None and owned != moved.assigned
+        is_wrong = self._settings.repeats_tasks and owned is not None and owned != moved.assigned
         response = heartbeat_response(moved, has_new_tasks or is_wrong, status, times.heartbeat_interval_ms, values)
         if moved.endpoint != member.endpoint or (moved.assigned != member.assigned and moved.endpoint is not None):
             group.endpoint_epoch += 1

@@ -43,6 +43,7 @@ NODE_DOCS: Final[dict[str, str]] = {
     ),
     "controller.socket.timeout.ms": "Timeout of requests from brokers to the controller.",
     "create.topic.policy.class.name": "Class that allows or rejects the creation of topics.",
+    "klamm.lenient": "Whether requests may succeed where Kafka makes a client retry or do without.",
     "delete.topic.enable": "Whether topics can be deleted.",
     "early.start.listeners": (
         "Listeners that open before the authorizer is ready. By default the controller listeners."

@@ -26,6 +26,7 @@ _NO_PURGATORY: Final = "completed requests are removed from memory at once"
 
 _NODE: Final[tuple[Group, ...]] = (
     at_start("testing/test_cluster.py::test_settings_are_kafkas", "auto.create.topics.enable"),
+    at_start("server/test_lenient.py::test_first_requests", "klamm.lenient"),
     at_start(f"{_BROKER}::test_heartbeats", "broker.heartbeat.interval.ms"),
     at_start(f"{_BROKER}::test_identity_of_a_node", "broker.id", "broker.rack", "node.id", "process.roles"),
     at_start(f"{_BROKER}::test_a_session_ends", "broker.session.timeout.ms"),

@@ -57,6 +57,7 @@ NODE_KEYS: Final[tuple[ConfigKey, ...]] = (
     ConfigKey("delete.topic.enable", BOOLEAN, True, None, HIGH),
     ConfigKey("early.start.listeners", LIST, None, None, HIGH),
     ConfigKey("initial.broker.registration.timeout.ms", INT, 60000, None, MEDIUM),
+    ConfigKey("klamm.lenient", BOOLEAN, False, None, LOW, internal=True),  # Kafka does not have it
     ConfigKey("internal.metadata.delete.delay.millis", LONG, 60000, None, LOW, internal=True),
     ConfigKey("internal.metadata.log.segment.bytes", INT, None, None, LOW, internal=True),
     ConfigKey("internal.metadata.max.batch.size.in.bytes", INT, 8_388_608, None, LOW, internal=True),
