@@ -57,6 +57,7 @@ class RequestContext:
         "client_id",
         "connection_id",
         "is_encrypted",
+        "is_forwarded",
         "is_token",
         "listener_name",
         "lookups",
@@ -78,11 +79,13 @@ class RequestContext:
         *,
         is_encrypted: bool = False,
         is_token: bool = False,
+        is_forwarded: bool = False,
     ) -> None:
         """`reached`: None if clients of the listener get the registered addresses.
 
         `is_encrypted`: this process reads the response, so it must not contain views of mapped files.
         `is_token`: the client has authenticated with a delegation token.
+        `is_forwarded`: a broker has sent the request in an envelope.
         """
         self.api_key = api_key
         self.api_version = api_version
@@ -95,3 +98,4 @@ class RequestContext:
         self.lookups = lookups
         self.is_encrypted = is_encrypted
         self.is_token = is_token
+        self.is_forwarded = is_forwarded

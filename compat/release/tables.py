@@ -58,7 +58,7 @@ def _api_row(row: Mapping[str, Any]) -> str:
 
 
 def write_errors(root: Path, rows: Rows) -> Iterator[Path | str]:
-    """Add the new codes to klamm/kproto/errors.py. Their messages are written by hand."""
+    """Add the new codes to klamm/kproto/errors.py. Their messages are added by hand."""
     source = Source(root / "klamm/kproto/errors.py")
     known = values_of(source)
     last = source.top("UNKNOWN_SERVER_ERROR").lineno
@@ -67,8 +67,8 @@ def write_errors(root: Path, rows: Rows) -> Iterator[Path | str]:
             last = source.top(row["name"]).lineno
         else:
             source.insert(last + 1, [f"{row['name']}: Final = {row['code']}"])
-        if row["code"] not in known["_MESSAGES"]:
-            yield f"describe {row['name']} in _MESSAGES of klamm/kproto/errors.py"
+        if known["_MESSAGES"].get(row["code"]) != row["message"]:
+            yield f"set {row['name']} in _MESSAGES of klamm/kproto/errors.py to {row['message']!r}"
     retriable = sorted(row["code"] for row in rows if row["retriable"])
     if known["_RETRIABLE"] != frozenset(retriable):
         assign(source, "_RETRIABLE", f"frozenset(({', '.join(map(str, retriable))},))")

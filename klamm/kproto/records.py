@@ -96,12 +96,12 @@ def batches(buffer: RecordBytes) -> Iterator[Batch]:
     while end - position >= LOG_OVERHEAD:
         size: int = _INT32.unpack_from(view, position + BATCH_LENGTH_AT)[0]
         if size < _SIZE_MIN:
-            raise CorruptBatch(f"batch size {size} is below the minimum of {_SIZE_MIN}", "batches")
+            raise CorruptBatch(f"Record size {size} is less than the minimum record overhead ({_SIZE_MIN})", "batches")
         if end - position <= MAGIC_AT:
             return
         magic = view[position + MAGIC_AT]
         if magic > MAGIC:
-            raise CorruptBatch(f"unknown batch version {magic}", "batches")
+            raise CorruptBatch(f"Invalid magic found in record: {magic - 256 if magic > 127 else magic}", "batches")
         after = position + LOG_OVERHEAD + size
         if after > end:
             return

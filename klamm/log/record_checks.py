@@ -7,10 +7,12 @@ leave the highest timestamp out.
 from __future__ import annotations
 
 import mmap
+from itertools import islice
 from typing import Final
 
 from klamm.kproto import compression, errors, record_walk, records
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.record_encoding import Record
 from klamm.kproto.record_walk import BROKEN, OUT_OF_ORDER, OUT_OF_TIME, SOUND, walk
 from klamm.kproto.records import HEADER_SIZE, NO_TIMESTAMP, Batch
 from klamm.log.log_config import INT64_MAX, LogConfig
@@ -24,6 +26,7 @@ OPENED_AT_ONCE_BYTES: Final = min(1 << 20, WALKED_AT_ONCE_BYTES)
 REBUILT_AT_ONCE_BYTES: Final = 1 << 14
 RECORD_ERRORS_MAX: Final = 1000
 """The maximum of refused records in a response. Kafka lists all of them, sometimes a million."""
+_WITHOUT_KEY: Final = "Compacted topic cannot accept message without key"
 
 
 class TakesLong(Exception):
@@ -33,9 +36,22 @@ class TakesLong(Exception):
 class InvalidRecords(KafkaError):
     """A batch is refused because of some records. `record_errors` has (index in the batch, reason) for each."""
 
-    def __init__(self, code: int, message: str, record_errors: list[tuple[int, str]]) -> None:
-        super().__init__(code, message)
+    def __init__(self, code: int, record_errors: list[tuple[int, str]]) -> None:
+        super().__init__(code, record_errors[0][1])
         self.record_errors = record_errors
+
+    def in_response(self, partition: str) -> tuple[str, list[tuple[int, str]]]:
+        """Kafka's message and record errors for a partition, `topic-0`."""
+        rows = [
+            (index, f"{why} in topic partition {partition}" if why == _WITHOUT_KEY else why)
+            for index, why in self.record_errors
+        ]
+        start = "One or more records have been rejected due to"
+        if self.code == errors.INVALID_TIMESTAMP:
+            return f"{start} invalid timestamp", rows
+        first = ", ".join(f"RecordError(batchIndex={index}, message='{why}')" for index, why in rows[:3])
+        count = f"{len(rows)} record errors in total, and only showing the first three errors at most"
+        return f"{start} {count}: [{first}]", rows
 
 
 class OpensTooLarge(KafkaError):
@@ -123,7 +139,7 @@ def _check(
     length_max = config.max_decompressed_message_bytes if batch.compression else record_walk.LENGTH_MAX
     refused: list[tuple[int, str]] = []
     while True:
-        verdict, index, position, timestamp, _ = walk(
+        verdict, index, position, timestamp, offset = walk(
             data, position, index, batch.count, batch.base_timestamp, *bounds, needs_keys, is_exact, length_max
         )
         if verdict in (SOUND, OUT_OF_ORDER):
@@ -141,32 +157,44 @@ def _check(
             raise _unexpected(f"the length of record {index} has more than five bytes")
         if verdict == OUT_OF_TIME:
             code = errors.INVALID_TIMESTAMP  # a single wrong timestamp decides the error code, whatever else is wrong
-            why = f"Timestamp {timestamp} is not within [{earliest}, {latest}]."
+            why = _out_of_range(timestamp, offset, config, now_ms)
         else:
-            why = "Compacted topic cannot accept message without key."
+            why = _WITHOUT_KEY
         refused.append((index, why))
         if len(refused) >= RECORD_ERRORS_MAX:  # the others only have to be complete
             needs_keys, bounds = False, (INT64_MIN, INT64_MAX)
         index += 1
     if batch.is_log_append_time:
         timestamp = batch.max_timestamp  # it applies to all records
-        if (why := _why_not_append_time(timestamp, config, earliest, latest)) and len(refused) < batch.count:
-            without_key = dict(refused)
-            code = errors.INVALID_TIMESTAMP
-            refused = [(i, without_key.get(i, why)) for i in range(min(batch.count, RECORD_ERRORS_MAX))]
+        is_claimed = config.is_log_append_time or timestamp == NO_TIMESTAMP
+        # Otherwise Kafka treats the timestamp as a create time.
+        if (is_claimed or not earliest <= timestamp <= latest) and len(refused) < batch.count:
+            without_key, code, refused = dict(refused), errors.INVALID_TIMESTAMP, []
+            for index, record in enumerate(islice(records.iter_records(batch), RECORD_ERRORS_MAX)):
+                why = _out_of_range(timestamp, record.offset, config, now_ms)
+                refused.append((index, without_key.get(index) or (_claimed(record, is_exact) if is_claimed else why)))
     if refused:
-        reason = "timestamp" if code == errors.INVALID_TIMESTAMP else "records"
-        raise InvalidRecords(code, f"One or more records have been rejected due to invalid {reason}.", refused)
+        raise InvalidRecords(code, refused)
     return verdict == SOUND, timestamp
 
 
-def _why_not_append_time(timestamp: int, config: LogConfig, earliest: int, latest: int) -> str:
-    """Why a producer must not use log append time; empty where Kafka treats the timestamp as a create time."""
-    if config.is_log_append_time or timestamp == NO_TIMESTAMP:
-        return "The producer claims log append time, which only the broker sets."
-    if not earliest <= timestamp <= latest:
-        return f"Timestamp {timestamp} is not within [{earliest}, {latest}]."
-    return ""
+def _out_of_range(timestamp: int, offset: int, config: LogConfig, now_ms: int) -> str:
+    earliest = now_ms - config.message_timestamp_before_max_ms
+    latest = (now_ms + config.message_timestamp_after_max_ms - INT64_MIN) % (1 << 64) + INT64_MIN  # overflows in Java
+    return (
+        f"Timestamp {timestamp} of message with offset {offset} is out of range. The timestamp should be within "
+        f"[{earliest}, {latest}]"
+    )
+
+
+def _claimed(record: Record, is_exact: bool) -> str:
+    """The error for a producer that claims log append time. Kafka names the class with which it reads the record."""
+    kind, null_size = ("DefaultRecord", 0) if is_exact else ("PartialDefaultRecord", -1)
+    key, value = (null_size if part is None else len(part) for part in (record.key, record.value))
+    return (
+        f"Invalid timestamp type in message {kind}(offset={record.offset}, timestamp={record.timestamp}, key={key} "
+        f"bytes, value={value} bytes). Producer should not set timestamp type to LogAppendTime."
+    )
 
 
 def _rebuild(

@@ -19,7 +19,7 @@ from klamm.log.timers import SetTimer
 from klamm.metadata.controller.activation import activate
 from klamm.metadata.controller.commands import Command, Commands
 from klamm.metadata.controller.controller import Controller, ControllerSettings
-from klamm.metadata.controller.requests import DECISIONS
+from klamm.metadata.controller.requests import DECISIONS, DIRECT_DECISIONS
 from klamm.reply import Reply
 
 if TYPE_CHECKING:
@@ -140,9 +140,9 @@ class ActiveController:
             self.execute(controller.brokers.fence_dead_local)
         return self.execute(first_command)
 
-    def submit(self, request: Message) -> Message | Reply[Message]:
+    def submit(self, request: Message, is_direct: bool = False) -> Message | Reply[Message]:
         """Decide on a request. The response waits for the commit. Raises KafkaError if the whole request fails."""
-        decide = DECISIONS.get(type(request).__schema__.key)
+        decide = (DIRECT_DECISIONS if is_direct else DECISIONS).get(type(request).__schema__.key)
         if decide is None:
             raise KafkaError(errors.UNSUPPORTED_VERSION, f"the controller does not serve {type(request).__name__}")
         response: Message | Reply[Message] = self.execute(lambda: decide(self.controller, request))

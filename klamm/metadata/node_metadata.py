@@ -354,11 +354,14 @@ class MetadataNode:
         """The level of the feature kraft.version: 0 with static voters, 1 with dynamic ones (KIP-853)."""
         return self.log.raft.kraft_version
 
-    def submit(self, request: Message) -> Message | Reply[Message]:
-        """Serve a request to the controller. Raises KafkaError if the whole request fails, or with NOT_CONTROLLER."""
+    def submit(self, request: Message, is_direct: bool = False) -> Message | Reply[Message]:
+        """Serve a request to the controller. Raises KafkaError if the whole request fails, or with NOT_CONTROLLER.
+
+        `is_direct`: a client has sent it to the controller's listener.
+        """
         if self.active is None:
             raise not_controller()
-        return self.active.submit(request)
+        return self.active.submit(request, is_direct)
 
     def execute(self, command: Callable[[], Decision[R, Message]]) -> R | Reply[R]:
         """Run a command of the active controller on this node. Raises KafkaError."""

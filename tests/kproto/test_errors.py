@@ -18,16 +18,8 @@ ROWS: list[dict[str, Any]] = json.loads(DATA.read_text())
 def test_row(row: dict[str, Any]) -> None:
     assert getattr(errors, row["name"]) == row["code"]
     info = errors.info(row["code"])
-    assert (info.name, info.retriable) == (row["name"], row["retriable"])
+    assert info == (row["name"], row["retriable"], row["message"])
     assert errors.name_of(row["code"]) == row["name"]
-
-
-@pytest.mark.parametrize("row", ROWS, ids=lambda row: row["name"])
-def test_message_is_a_sentence(row: dict[str, Any]) -> None:
-    message = errors.info(row["code"]).message
-    assert message != row["name"]
-    assert message.endswith(".")
-    assert len(message) < 100
 
 
 def test_no_code_beyond_kafkas() -> None:
@@ -35,16 +27,11 @@ def test_no_code_beyond_kafkas() -> None:
     assert ours == {row["code"] for row in ROWS}
 
 
-def test_messages_tell_codes_apart() -> None:
-    messages = [errors.info(row["code"]).message for row in ROWS]
-    assert len(set(messages)) == len(messages)
-
-
 def test_unknown_code_reads_as_unknown_server_error() -> None:
     assert errors.info(9999) == errors.info(errors.UNKNOWN_SERVER_ERROR)
 
 
 def test_kafka_error_takes_the_codes_message() -> None:
-    assert str(errors.KafkaError(errors.NONE + 3)).startswith("UNKNOWN_TOPIC_OR_PARTITION: The topic")
+    assert str(errors.KafkaError(errors.NONE + 3)).startswith("UNKNOWN_TOPIC_OR_PARTITION: This server")
     error = errors.KafkaError(errors.INVALID_CONFIG, "because")
     assert (error.code, error.message, str(error)) == (40, "because", "INVALID_CONFIG: because")

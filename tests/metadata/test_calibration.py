@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from klamm.kproto import control_records, errors, records
+from klamm.kproto import control_records, records
 from klamm.kproto.catalog import message_class
 from klamm.kproto.json_form import from_json, to_json
 from klamm.kproto.messages.allocate_producer_ids import AllocateProducerIdsRequest
@@ -35,8 +35,6 @@ CONTROL = {
     records.CONTROL_KRAFT_VERSION: control_records.KRaftVersionRecord,
     records.CONTROL_KRAFT_VOTERS: control_records.VotersRecord,
 }
-DEFAULT_MESSAGES = ("This server does not host this topic-partition.", "This server does not host this topic ID.")
-"""The default message of an error code, which differs in klamm."""
 NO_ID = "AAAAAAAAAAAAAAAAAAAAAA"
 
 
@@ -180,10 +178,6 @@ def topic_ids(step: dict[str, Any]) -> list[bytes]:
 def comparable(response: dict[str, Any]) -> dict[str, Any]:
     """The response without timestamps. Rows without a fixed order are sorted."""
     out = json.loads(json.dumps(response))
-    for row in [row for key in ("topics", "results", "responses") for row in out.get(key) or ()]:
-        for told in (row, *(row.get("partitions") or ())):
-            if told.get("errorMessage") in DEFAULT_MESSAGES:
-                told["errorMessage"] = errors.info(told["errorCode"]).message
     for topic in out.get("topics") or ():
         topic.pop("configs", None)
         for partition in topic.get("partitions") or ():

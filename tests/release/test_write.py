@@ -203,14 +203,16 @@ def test_records_errors_and_levels(written: Any) -> None:
     def change(content: dict[str, Any]) -> None:
         messages = content["schemas.json.gz"]["messages"]
         messages.append(row(messages, "UnregisterControllerRecord") | {"name": "PauseRecord", "apiKey": 30})
-        content["errors.json"].append(content["errors.json"][-1] | {"name": "PAUSED", "code": 137, "retriable": True})
+        content["errors.json"].append(
+            content["errors.json"][-1] | {"name": "PAUSED", "code": 137, "retriable": True, "message": "Paused."}
+        )
         levels = content["features.json"]
         levels["metadataVersions"][-1] |= {"isProduction": True, "didMetadataChange": True}
         row(levels["features"], "streams.version")["defaultLevelByMetadataVersion"]["4.5-IV0"] = 2
 
     left, read = written(change)
     assert left == [
-        "describe PAUSED in _MESSAGES of klamm/kproto/errors.py",
+        "set PAUSED in _MESSAGES of klamm/kproto/errors.py to 'Paused.'",
         "support metadata.version 34, and then raise METADATA_VERSION_LATEST in klamm/metadata/features.py",
         "describe PauseRecord in metadata_records.py",
     ]

@@ -137,7 +137,7 @@ class ShareShard:
         self, key: SharePartitionKey, state_epoch: int, new: Progress, batches: Sequence[StateBatch]
     ) -> Decision[None, Entry]:
         """Merge changed records into the state. The start offset does not move back."""
-        _check_not_negative(partition_id=key.partition, state_epoch=state_epoch, leader_epoch=new.leader_epoch)
+        _check_not_negative(partition_id=key.partition, leader_epoch=new.leader_epoch, state_epoch=state_epoch)
         state = self._get(key, "Write")
         _check_leader(state, new.leader_epoch)
         if state_epoch < state.state_epoch:

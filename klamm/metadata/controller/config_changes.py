@@ -6,6 +6,7 @@ The controller uses it for all resources, and a broker to check changes of its o
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple, Protocol
@@ -17,7 +18,7 @@ CHANGES_MAX = 1024
 """The most changes for one resource: many times the number of existing keys."""
 SET, DELETE, APPEND, SUBTRACT = range(4)
 """Operations of IncrementalAlterConfigs (`config_operation`)."""
-_OPERATION_NAMES = {APPEND: "APPEND", SUBTRACT: "SUBTRACT"}
+OPERATION_NAMES = {APPEND: "APPEND", SUBTRACT: "SUBTRACT"}
 
 
 class EffectiveConfig(NamedTuple):
@@ -67,6 +68,12 @@ class Failure(NamedTuple):
     message: str | None
 
 
+def parse_node_id(name: str) -> int | None:
+    """The name of a broker resource as an int32; None if it is not one."""
+    found = re.fullmatch(r"([+-]?)0*([0-9]{1,10})", name)
+    return node_id if found and -(1 << 31) <= (node_id := int(found[1] + found[2])) < 1 << 31 else None
+
+
 def malformed(changes: Sequence[Alteration]) -> Failure | None:
     """The error for duplicate keys, null values or unknown operations among the changes of one resource."""
     if len(changes) > CHANGES_MAX:
@@ -75,7 +82,7 @@ def malformed(changes: Sequence[Alteration]) -> Failure | None:
         return Failure(errors.INVALID_REQUEST, "Error due to duplicate config keys")
     nulls = [change.key for change in changes if change.value is None and change.operation != DELETE]
     if nulls:
-        return Failure(errors.INVALID_REQUEST, f"Null value not supported for : {','.join(nulls)}")
+        return Failure(errors.INVALID_REQUEST, f"Null value not supported for : {', '.join(nulls)}")
     for change in changes:
         # In Kafka this is an internal error, and the controller resigns. The client needs a response instead.
         if change.operation not in (SET, DELETE, APPEND, SUBTRACT):
@@ -92,7 +99,7 @@ def value_after(rules: ConfigRules, resource_type: int, current: Mapping[str, st
     if operation not in (APPEND, SUBTRACT):
         return None if operation == DELETE else value
     if not rules.is_list(resource_type, key):
-        name = _OPERATION_NAMES[operation]
+        name = OPERATION_NAMES[operation]
         raise KafkaError(errors.INVALID_CONFIG, f"Can't {name} to key {key} because its type is not LIST.")
     before = current.get(key, rules.default(resource_type, key))
     return edited_list(before or "", operation, value or "")

@@ -6,7 +6,6 @@ write, and checks what eligible leader replicas (ELR) require.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
@@ -27,6 +26,7 @@ from klamm.metadata.controller.config_changes import (
     ConfigRules,
     Failure,
     malformed,
+    parse_node_id,
     value_after,
 )
 from klamm.metadata.controller.leadership import MIN_INSYNC_REPLICAS
@@ -46,11 +46,15 @@ _RESOURCES_PER_STEP = 4
 _CHANGES_PER_STEP = 16
 _NAMES_PER_STEP = 1024
 CORDONED_LOG_DIRS = "cordoned.log.dirs"
-_INTEGER = re.compile(r"[+-]?[0-9]+\Z")
 _VALUE_BYTES_MAX = 32_767
 _VALUE_TOO_LONG = (
     f"The configuration value cannot be added because it exceeds the maximum value size of {_VALUE_BYTES_MAX} bytes."
 )
+_NOT_A_SUBSET = (
+    "When updating cordoned.log.dirs via controllers,  the new value must be a subset of the current configuration "
+    "value."
+)
+_DUPLICATE = Failure(errors.INVALID_REQUEST, "Each resource must appear at most once.")
 _RESOURCE_TYPES = (TOPIC_RESOURCE, BROKER_RESOURCE, CLIENT_METRICS_RESOURCE, GROUP_RESOURCE)
 
 
@@ -62,23 +66,28 @@ class ConfigControl:
         self._rules = rules
 
     def incremental_alter(
-        self, request: IncrementalAlterConfigsRequest
+        self, request: IncrementalAlterConfigsRequest, is_direct: bool = False
     ) -> Work[Decision[IncrementalAlterConfigsResponse, Message]]:
-        """KIP-339. A resource is changed completely or not at all. All records are written in one batch."""
+        """KIP-339. A resource is changed completely or not at all. All records are written in one batch.
+
+        `is_direct`: a client has sent the request to the controller, so no broker has checked it.
+        """
         row = IncrementalAlterConfigsResponse.AlterConfigsResourceResponse
-        rows, records = yield from self._alter_resources(request.resources, row, is_replacement=False)
+        rows, records = yield from self._alter_resources(request.resources, row, False, is_direct)
         response = IncrementalAlterConfigsResponse(throttle_time_ms=0, responses=rows)
         return Decision(response, [] if request.validate_only else records)
 
-    def legacy_alter(self, request: AlterConfigsRequest) -> Work[Decision[AlterConfigsResponse, Message]]:
+    def legacy_alter(
+        self, request: AlterConfigsRequest, is_direct: bool = False
+    ) -> Work[Decision[AlterConfigsResponse, Message]]:
         """The original AlterConfigs: keys that are not in the request are reset to their defaults."""
         row = AlterConfigsResponse.AlterConfigsResourceResponse
-        rows, records = yield from self._alter_resources(request.resources, row, is_replacement=True)
+        rows, records = yield from self._alter_resources(request.resources, row, True, is_direct)
         response = AlterConfigsResponse(throttle_time_ms=0, responses=rows)
         return Decision(response, [] if request.validate_only else records)
 
     def _alter_resources(
-        self, resources: Sequence[Any], response_row: Any, *, is_replacement: bool
+        self, resources: Sequence[Any], response_row: Any, is_replacement: bool, is_direct: bool
     ) -> Work[tuple[list[Any], list[Message]]]:
         """The rows of the response, and the records."""
         rows: list[Any] = []
@@ -92,7 +101,11 @@ class ConfigControl:
                 Alteration(c.name, SET if is_replacement else c.config_operation, c.value)
                 for c in row.configs[: CHANGES_MAX + 1]
             ]
-            failure = _invalid_resource(resource, duplicates) or malformed(changes)
+            failure = (
+                _DUPLICATE if resource in duplicates else malformed(changes) or _invalid_resource(resource, is_direct)
+            )
+            if failure is None and is_direct and resource[0] == BROKER_RESOURCE:
+                failure = self._unchecked_paths(resource, changes)
             if failure is None:
                 named = {change.key for change in changes}
                 current = self._state().config(*resource) if is_replacement else ()
@@ -106,6 +119,16 @@ class ConfigControl:
                 )
             )
         return rows, records
+
+    def _unchecked_paths(self, resource: ConfigResource, changes: Sequence[Alteration]) -> Failure | None:
+        """Only a broker knows its log directories, so a controller can only remove entries of `cordoned.log.dirs`."""
+        current = self._state().config(*resource)
+        for change in changes:
+            if change.key == CORDONED_LOG_DIRS and is_cordoned_log_dirs_supported(self._state().metadata_version):
+                after = value_after(self._rules, BROKER_RESOURCE, current, change) or ""
+                if not _entries(after) <= _entries(current.get(change.key, "")):
+                    return Failure(errors.INVALID_CONFIG, _NOT_A_SUBSET)
+        return None
 
     def alter(
         self,
@@ -169,7 +192,7 @@ class ConfigControl:
         if resource_type == TOPIC_RESOURCE and name not in image.topics.by_name:
             return Failure(errors.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{name}' does not exist.")
         if resource_type == BROKER_RESOURCE and name:
-            node_id = int(name)
+            node_id = parse_node_id(name)
             if node_id not in image.cluster.brokers and node_id not in image.cluster.controllers:
                 return Failure(errors.BROKER_ID_NOT_REGISTERED, f"No node with id {node_id} found.")
         return None
@@ -195,6 +218,10 @@ class ConfigControl:
         return [ClearElrRecord(topic_name=topic) for record in altered if record.name == MIN_INSYNC_REPLICAS]
 
 
+def _entries(text: str) -> set[str]:
+    return {entry.strip() for entry in text.split(",")} if text.strip() else set()
+
+
 def _record(resource: ConfigResource, key: str, value: str | None) -> ConfigRecord:
     return ConfigRecord(resource_type=resource[0], resource_name=resource[1], name=key, value=value)
 
@@ -210,11 +237,13 @@ def _duplicates(resources: Iterable[ConfigResource]) -> Work[set[ConfigResource]
     return duplicates
 
 
-def _invalid_resource(resource: ConfigResource, duplicates: set[ConfigResource]) -> Failure | None:
-    if resource in duplicates:
-        return Failure(errors.INVALID_REQUEST, "Each resource must appear at most once.")
-    if resource[0] not in _RESOURCE_TYPES:
-        return Failure(errors.INVALID_REQUEST, f"Unknown resource type {resource[0]}")
+def _invalid_resource(resource: ConfigResource, is_direct: bool) -> Failure | None:
+    """Kafka's controllers have other words for these errors than its brokers."""
+    resource_type, name = resource
+    if resource_type not in _RESOURCE_TYPES:
+        return Failure(errors.INVALID_REQUEST, f"Unknown resource type {resource_type}{'.' if is_direct else ''}")
+    if resource_type == BROKER_RESOURCE and name and not is_direct and parse_node_id(name) is None:
+        return Failure(errors.INVALID_REQUEST, f"Node id must be an integer, but it is: {name}")
     return None
 
 
@@ -225,10 +254,7 @@ def _invalid_name(resource: ConfigResource) -> Failure | None:
             return Failure(errors.INVALID_REQUEST, "Default topic resources are not allowed.")
         reason = invalid_name_reason(name)
         return None if reason is None else Failure(errors.INVALID_TOPIC_EXCEPTION, reason)
-    if resource_type == BROKER_RESOURCE:
-        is_number = not name or _INTEGER.match(name) is not None
-        return None if is_number else Failure(errors.INVALID_REQUEST, f"Node id must be an integer, but it is: {name}")
-    if name:
+    if name or resource_type == BROKER_RESOURCE:
         return None
     if resource_type == GROUP_RESOURCE:
         return Failure(errors.INVALID_REQUEST, "Default group resources are not allowed.")

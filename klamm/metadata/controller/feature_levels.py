@@ -161,7 +161,7 @@ class FeatureControl:
                 return f"{who} only supports versions {low if low == high else f'{low}-{high}'}"
         for voter_id in self._static_voters:
             if voter_id != self._node_id and voter_id not in cluster.controllers:
-                return f"Controller {voter_id} is not registered and may not support this feature."
+                return f"controller {voter_id} has not registered, and may not support this feature"
         return None
 
 

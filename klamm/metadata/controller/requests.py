@@ -83,3 +83,11 @@ DECISIONS: dict[int, Decide] = {
     apis.ALTER_CONFIGS: lambda controller, request: controller.configs.legacy_alter(request),
     apis.INCREMENTAL_ALTER_CONFIGS: lambda controller, request: controller.configs.incremental_alter(request),
 }
+DIRECT_DECISIONS: dict[int, Decide] = {
+    **DECISIONS,
+    apis.ALTER_CONFIGS: lambda controller, request: controller.configs.legacy_alter(request, is_direct=True),
+    apis.INCREMENTAL_ALTER_CONFIGS: lambda controller, request: controller.configs.incremental_alter(
+        request, is_direct=True
+    ),
+}
+"""The same for requests that no broker has forwarded."""

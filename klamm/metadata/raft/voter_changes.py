@@ -95,7 +95,7 @@ def handle_add(
         return AddRaftVoterResponse(errors.INVALID_REQUEST, "Add voter request didn't include a valid voter")
     endpoint = endpoint_of(request.endpoints, raft.settings.listener_name)
     if endpoint is None:
-        name = raft.settings.listener_name
+        name = f"ListenerName({raft.settings.listener_name})"
         listeners = _listeners_text(request)
         message = f"Add voter request didn't include the endpoint ({listeners}) for the default listener {name}"
         return AddRaftVoterResponse(errors.INVALID_REQUEST, message)
@@ -161,7 +161,8 @@ def _api_versions_error(error_code: int) -> str:
 
 
 def _listeners_text(request: AddRaftVoterRequest) -> str:
-    return ", ".join(f"{endpoint.name}://{endpoint.host}:{endpoint.port}" for endpoint in request.endpoints)
+    entries = ", ".join(f"ListenerName({e.name})={e.host}/<unresolved>:{e.port}" for e in request.endpoints)
+    return f"Endpoints(endpoints={{{entries}}})"
 
 
 def _awaits_versions(change: VoterChange, source_id: int) -> bool:

@@ -171,7 +171,8 @@ def read_request(message: Any, cluster_id: str) -> m.RaftRequest:
     error of that partition.
     """
     if message.cluster_id is not None and message.cluster_id != cluster_id:
-        raise KafkaError(errors.INCONSISTENT_CLUSTER_ID, f"this is cluster {cluster_id}, not {message.cluster_id}")
+        text = f'The given id "{message.cluster_id}" doesn\'t match the cluster id "{cluster_id}"'
+        raise KafkaError(errors.INCONSISTENT_CLUSTER_ID, text)
     if isinstance(message, add.AddRaftVoterRequest):
         key = ReplicaKey(message.voter_id, message.voter_directory_id)
         return m.AddRaftVoterRequest(key, _endpoints(message.listeners), message.ack_when_committed)

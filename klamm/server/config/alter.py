@@ -6,11 +6,13 @@ that it cannot change while it runs.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.metadata.controller.config_changes import parse_node_id
+from klamm.metadata.controller.hash_order import in_hash_order
 from klamm.server.config.definitions import (
     BROKER,
     BROKER_QUOTA,
@@ -23,10 +25,10 @@ from klamm.server.config.definitions import (
     is_dynamic,
     listener_base_name,
 )
-from klamm.server.config.keys import PER_BROKER
+from klamm.server.config.keys import LIST, PER_BROKER
 from klamm.server.config.layers import Layers
 from klamm.server.config.resource_rules import check_client_metrics, check_group, check_topic
-from klamm.server.config.values import ConfigError, parse
+from klamm.server.config.values import ConfigError, parse, split_list
 
 # Keys of a single listener that can also be set for all brokers.
 _CLUSTER_LEVEL_LISTENER_KEYS: Final = frozenset(
@@ -58,7 +60,7 @@ def check_settings(kind: Kind, resource_name: str, layers: Layers, settings: Map
         check_topic(layers._replace(resource=settings), layers.resource)
     elif kind == GROUP:
         if not resource_name:
-            raise KafkaError(errors.INVALID_REQUEST, "group settings require the name of a group")
+            raise KafkaError(errors.INVALID_REQUEST, "Default group resources are not allowed.")
         check_group(layers._replace(resource=settings))
     elif kind == CLIENT_METRICS:
         check_client_metrics(resource_name, settings)
@@ -68,8 +70,13 @@ def check_settings(kind: Kind, resource_name: str, layers: Layers, settings: Map
 
 def check_broker_name(name: str) -> None:
     """Raises KafkaError (INVALID_REQUEST) unless `name` is a node id, or empty for all brokers."""
-    if name and not (name.isascii() and name.isdecimal() and int(name) < 1 << 31):
-        raise KafkaError(errors.INVALID_REQUEST, f"{name!r} is not a broker id")
+    if not name:
+        return
+    node_id = parse_node_id(name)
+    if node_id is None:
+        raise KafkaError(errors.INVALID_REQUEST, "Unable to parse broker name as a base 10 number.")
+    if node_id < 0:
+        raise KafkaError(errors.INVALID_REQUEST, "Invalid negative broker ID.")
 
 
 def check_dynamic_broker_settings(settings: Mapping[str, str], *, per_broker: bool) -> None:
@@ -78,22 +85,33 @@ def check_dynamic_broker_settings(settings: Mapping[str, str], *, per_broker: bo
     `per_broker`: the settings of a single broker. Names that Kafka does not define are accepted, as plugins may use
     them.
     """
-    for name, text in settings.items():
-        key = broker_key(name)
-        base = listener_base_name(name)
-        if key is None:
+    keys = {name: key for name in settings if (key := broker_key(name)) is not None}
+    fixed = [name for name in keys if listener_base_name(name) is None and not is_dynamic(name)]
+    _refuse(fixed, "Cannot update these configs dynamically")
+    _refuse(
+        [name for name in keys if name in _LISTENER_ONLY_KEYS],
+        "These security configs can be dynamically updated only per-listener using the listener prefix",
+    )
+    for name, key in keys.items():
+        if not is_dynamic(key.name):
             continue
-        if base is None and not is_dynamic(name):
-            raise KafkaError(errors.INVALID_REQUEST, f"{name}: cannot be changed while the broker runs")
-        if name in _LISTENER_ONLY_KEYS:
-            raise KafkaError(errors.INVALID_REQUEST, f"{name}: can only be changed for a listener, by its prefix")
-        if not per_broker and _is_per_broker(name, base):
-            raise KafkaError(errors.INVALID_REQUEST, f"{name}: can only be changed for a single broker")
+        entries = split_list(settings[name]) if key.type == LIST else ()
+        if len(set(entries)) < len(entries):
+            raise KafkaError(errors.INVALID_REQUEST, f"Configuration '{key.name}' values must not be duplicated.")
         try:
-            if is_dynamic(key.name):
-                parse(key, text)
+            parse(key, settings[name])
         except ConfigError as error:
-            raise KafkaError(errors.INVALID_REQUEST, str(error)) from None
+            raise KafkaError(errors.INVALID_REQUEST, error.sent) from None
+    if not per_broker:
+        _refuse(
+            [name for name in keys if _is_per_broker(name, listener_base_name(name))],
+            "Cannot update these configs at default cluster level, broker id must be specified",
+        )
+
+
+def _refuse(names: Sequence[str], reason: str) -> None:
+    if names:
+        raise KafkaError(errors.INVALID_REQUEST, f"{reason}: [{', '.join(in_hash_order(names))}]")
 
 
 def _is_per_broker(name: str, base: str | None) -> bool:

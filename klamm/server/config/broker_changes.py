@@ -6,18 +6,28 @@ controller. Changes of log levels are not forwarded.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.metadata.controller.config_changes import APPEND, DELETE, SET, SUBTRACT, Alteration, malformed, value_after
+from klamm.metadata.controller.config_changes import (
+    DELETE,
+    OPERATION_NAMES,
+    SET,
+    Alteration,
+    malformed,
+    parse_node_id,
+    value_after,
+)
 from klamm.metadata.image.image import BROKER_RESOURCE
 from klamm.server.config import log_levels
 from klamm.server.config.alter import check_dynamic_broker_settings
 from klamm.server.config.config_rules import ServerConfigRules
+from klamm.server.config.definitions import BROKER, TOPIC, definitions
+from klamm.server.config.layers import Layers, inherited_values
 from klamm.server.config.no_effect import refuse_protection
+from klamm.server.config.resource_rules import check_copy_lag, check_tiered_retention
 from klamm.server.config.values import ConfigError
 
 if TYPE_CHECKING:
@@ -29,19 +39,24 @@ BROKER_LOGGER_RESOURCE = 8
 def check_incremental(broker: Broker, name: str, changes: Sequence[Alteration]) -> None:
     """IncrementalAlterConfigs of a broker resource (`name` empty: all brokers). Raises KafkaError."""
     _check_form(changes)
-    check_broker_id(broker, name)
+    _check_broker_id(broker, name)
     current, rules = broker.metadata.image.config(BROKER_RESOURCE, name), ServerConfigRules(broker.config)
+    for key, operation, _ in changes:
+        if operation in OPERATION_NAMES and not rules.is_list(BROKER_RESOURCE, key):
+            message = f"Config value {OPERATION_NAMES[operation].lower()} is not allowed for config key: {key}"
+            is_known = key in definitions(BROKER)
+            raise KafkaError(errors.INVALID_CONFIG, message if is_known else f"Unknown config name: {key}")
     changed = {change.key: value_after(rules, BROKER_RESOURCE, current, change) for change in changes}
-    refuse_protection(broker.config.static, changed)
     after = {key: value for key, value in {**current, **changed}.items() if value is not None}
-    _check_settings(broker, name, after)
+    _check_settings(broker, name, after, changed)
 
 
-def check_replacement(broker: Broker, name: str, settings: Mapping[str, str]) -> None:
-    """AlterConfigs of a broker resource: `settings` replace all others. Raises KafkaError."""
-    check_broker_id(broker, name)
-    refuse_protection(broker.config.static, settings)
-    _check_settings(broker, name, settings)
+def check_replacement(broker: Broker, name: str, changes: Sequence[Alteration]) -> None:
+    """AlterConfigs of a broker resource: the settings of `changes` replace all others. Raises KafkaError."""
+    _check_form(changes)
+    _check_broker_id(broker, name)
+    settings = {key: value for key, _, value in changes if value is not None}
+    _check_settings(broker, name, settings, settings)
 
 
 def _check_form(changes: Sequence[Alteration]) -> None:
@@ -50,70 +65,100 @@ def _check_form(changes: Sequence[Alteration]) -> None:
         raise KafkaError(failure.code, failure.message or "")
 
 
-def _check_settings(broker: Broker, name: str, after: Mapping[str, str]) -> None:
+def _check_settings(broker: Broker, name: str, after: Mapping[str, str], named: Mapping[str, str | None]) -> None:
+    """`after`: all settings of the resource; `named`: those in the request."""
     check_dynamic_broker_settings(after, per_broker=bool(name))
-    image = broker.metadata.image
+    refuse_protection(broker.config.static, named)
+    of_all, own = (broker.metadata.image.config(BROKER_RESOURCE, one) for one in ("", str(broker.node_id)))
+    dynamic = (of_all, after) if name else (after, own)
     try:
-        if name:
-            changed = broker.config.changed(dynamic_default=image.config(BROKER_RESOURCE, ""), dynamic_broker=after)
-        else:
-            own = image.config(BROKER_RESOURCE, str(broker.node_id))
-            changed = broker.config.changed(dynamic_default=after, dynamic_broker=own)
-        for threads in _THREADS:
-            now = broker.settings.broker(image, threads)
-            assert isinstance(now, int)
-            _check_threads(threads, now, changed.int(threads))
+        broker.config.changed(*dynamic)
     except ConfigError as error:
-        raise KafkaError(errors.INVALID_REQUEST, str(error)) from None
+        raise KafkaError(errors.INVALID_REQUEST, error.sent) from None
+    if reason := _refused_change(broker.config.layers({}, of_all, own), broker.config.layers({}, *dynamic)):
+        exception = f"org.apache.kafka.common.config.ConfigException: {reason}"
+        raise KafkaError(
+            errors.INVALID_REQUEST, f"Invalid value {exception} for configuration Invalid dynamic configuration"
+        )
 
 
 _THREADS: Final = (
-    "log.cleaner.threads", "num.io.threads", "num.replica.fetchers", "num.recovery.threads.per.data.dir",
-    "background.threads",
+    "background.threads", "log.cleaner.threads", "num.io.threads", "num.network.threads", "num.replica.fetchers",
+    "num.recovery.threads.per.data.dir", "remote.log.reader.threads", "remote.log.manager.copier.thread.pool.size",
+    "remote.log.manager.expiration.thread.pool.size", "remote.log.manager.follower.thread.pool.size",
 )  # fmt: skip
 """Thread counts that can only change gradually, even where klamm does not use them."""
 
 
-def _check_threads(name: str, current: int, threads: int) -> None:
-    """As in Kafka, a change can at most halve or double the number of threads. Raises ConfigError."""
-    if not max(1, current // 2) <= threads <= current * 2 and threads != current:
-        expected = f"at least 1 and from half to double the current number, {current}"
-        raise ConfigError(name, threads, expected)
+def _refused_change(before: Layers, after: Layers) -> str:
+    """Why a running broker of Kafka does not accept a change of valid settings; empty if it does."""
+    for name in _THREADS:
+        current, threads = before.integer(name), after.integer(name)
+        if threads != current and (reason := _refused_threads(name, current, threads)):
+            return reason
+    for name in ("max.connections", "max.connection.creation.rate"):
+        if before.integer(name) != after.integer(name) == 0:
+            return f"Invalid {name} 0"
+    if (defaults := inherited_values(TOPIC, after)) != inherited_values(TOPIC, before):
+        try:
+            check_tiered_retention(defaults, "log.")
+            check_copy_lag(defaults, "log.")
+        except ConfigError as error:
+            return error.sent
+    return ""
 
 
-_NUMBER: Final = re.compile(r"[+-]?[0-9]+")
+def _refused_threads(name: str, current: int, threads: int) -> str:
+    """A change can at most halve or double the number of threads."""
+    if name == "log.cleaner.threads":
+        start = "Log cleaner threads"
+        too_few, too_many = "cannot be reduced to less than half", "cannot be increased to more than double"
+    else:
+        start = f"Dynamic thread count update validation failed for {name}={threads}, value"
+        too_few, too_many = "should be at least half", "should not be greater than double"
+    if threads < 1:
+        return f"{start} should be at least 1"
+    if not current // 2 <= threads <= current * 2:
+        return f"{start} {too_few if threads < current else too_many} the current value {current}"
+    return ""
 
 
-def check_broker_id(broker: Broker, name: str) -> None:
-    """Raises KafkaError (INVALID_REQUEST) unless `name` is this broker's id, or empty for all brokers."""
-    if not name:
-        return
-    if not _NUMBER.fullmatch(name):
-        raise KafkaError(errors.INVALID_REQUEST, f"{name!r} is not a broker id")
-    node_id = int(name)
+def check_own_id(broker: Broker, name: str, kind: str, unexpected: str) -> None:
+    """Raises KafkaError (INVALID_REQUEST) unless `name` is this broker's id.
+
+    Kafka words this for each API: `kind` is "Node" or "Broker", and `unexpected` has places for both ids.
+    """
+    node_id = parse_node_id(name)
+    if node_id is None:
+        raise KafkaError(errors.INVALID_REQUEST, f"{kind} id must be an integer, but it is: {name}")
     if node_id != broker.node_id:
-        raise KafkaError(
-            errors.INVALID_REQUEST, f"this is broker {broker.node_id}: send the request to broker {node_id}"
-        )
+        raise KafkaError(errors.INVALID_REQUEST, unexpected.format(broker.node_id, name))
+
+
+def _check_broker_id(broker: Broker, name: str) -> None:
+    if name:
+        check_own_id(broker, name, "Node", "Unexpected broker id, expected {}, but received {}")
 
 
 def alter_loggers(broker: Broker, name: str, changes: Sequence[Alteration], validate_only: bool) -> None:
     """Set or reset the levels of this broker's loggers (KIP-412). Raises KafkaError."""
     _check_form(changes)
-    if not name:
-        raise KafkaError(errors.INVALID_REQUEST, "changes of loggers require a broker id")
-    check_broker_id(broker, name)
+    check_own_id(broker, name, "Node", "Unexpected node id. Expected {}, but received {}")
     known = log_levels.loggers()
     for logger, op, level in changes:
-        if op in (APPEND, SUBTRACT):
-            raise KafkaError(errors.INVALID_REQUEST, f"{logger}: a log level can only be set or deleted")
+        if op in OPERATION_NAMES:
+            message = f"{OPERATION_NAMES[op]} operation is not allowed for the BROKER_LOGGER resource"
+            raise KafkaError(errors.INVALID_REQUEST, message)
         if logger not in known:
-            raise KafkaError(errors.INVALID_CONFIG, f"unknown logger {logger}")
+            raise KafkaError(errors.INVALID_CONFIG, f"Logger {logger} does not exist!")
         if op == SET and level not in log_levels.LEVELS:
-            levels = ", ".join(log_levels.LEVELS)
-            raise KafkaError(errors.INVALID_CONFIG, f"{logger}: log level {level!r} is not one of {levels}")
+            raise KafkaError(
+                errors.INVALID_CONFIG,
+                f"Cannot set the log level of {logger} to {level} as it is not a supported log level. Valid log levels "
+                f"are {', '.join(sorted(log_levels.LEVELS))}",
+            )
         if op == DELETE and logger == log_levels.ROOT:
-            raise KafkaError(errors.INVALID_REQUEST, "the level of the root logger cannot be deleted")
+            raise KafkaError(errors.INVALID_REQUEST, "Removing the log level of the root logger is not allowed")
     if not validate_only:
         for logger, op, level in changes:
             log_levels.set_level(logger, level if op == SET else None)

@@ -16,7 +16,7 @@ from klamm.server.config.layers import inherited_values
 from klamm.server.config.resource_rules import check_tiered_retention
 from klamm.server.config.setting import DYNAMIC, PROFILE
 from klamm.server.config.unserved import UnservedError, refusals
-from klamm.server.config.values import ConfigError
+from klamm.server.config.values import REQUIREMENT, ConfigError
 
 if TYPE_CHECKING:
     from klamm.server.config.broker_config import BrokerConfig
@@ -75,7 +75,14 @@ def check(config: BrokerConfig) -> tuple[str, ...]:
     """Run all checks. Returns warnings, a sentence each."""
     for low, high in _ORDERED:
         if config.int(low) > config.int(high):
-            raise ConfigError(low, config.int(low), f"at most {high}, which is {config.int(high)}")
+            # Of these, requests can only change the assignment intervals.
+            is_low = low.startswith("group.") and ".min." in low
+            sent = (
+                f"{high} must be greater than or equal to {low}"
+                if is_low
+                else f"{low} must be less than or equal to {high}"
+            )
+            raise ConfigError(low, config.int(low), f"at most {high}, which is {config.int(high)}", sent=sent)
     for low, high in _BELOW:
         if config.int(low) >= config.int(high):
             raise ConfigError(low, config.int(low), f"less than {high}, which is {config.int(high)}")
@@ -122,25 +129,34 @@ def _check_quorum(config: BrokerConfig) -> None:
 
 def _check_logs(config: BrokerConfig) -> None:
     if config.log_roll_ms < 1:
-        raise ConfigError("log.roll.ms", config.log_roll_ms, "at least 1")
+        sent = f"{REQUIREMENT}log.roll.ms must be greater than or equal to 1"
+        raise ConfigError("log.roll.ms", config.log_roll_ms, "at least 1", sent=sent)
     if config.log_roll_jitter_ms < 0:
-        raise ConfigError("log.roll.jitter.ms", config.log_roll_jitter_ms, "at least 0")
+        sent = f"{REQUIREMENT}log.roll.jitter.ms must be greater than or equal to 0"
+        raise ConfigError("log.roll.jitter.ms", config.log_roll_jitter_ms, "at least 0", sent=sent)
     if config.log_retention_ms == 0:
-        raise ConfigError("log.retention.ms", 0, "at least 1, or -1 to keep records forever")
+        sent = f"{REQUIREMENT}log.retention.ms must be unlimited (-1) or, greater than or equal to 1"
+        raise ConfigError("log.retention.ms", 0, "at least 1, or -1 to keep records forever", sent=sent)
     threads = config.int("log.cleaner.threads")
     buffer_size = config.int("log.cleaner.dedupe.buffer.size")
     # As in Kafka, an integer division; without cleaner threads any size is valid.
     if threads and buffer_size // threads <= 1024 * 1024:
+        sent = f"{REQUIREMENT}log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread."
         raise ConfigError(
-            "log.cleaner.dedupe.buffer.size", buffer_size, f"more than 1 MiB for each of {threads} threads"
+            "log.cleaner.dedupe.buffer.size", buffer_size, f"more than 1 MiB for each of {threads} threads", sent=sent
         )
     if config.bool("remote.log.storage.system.enable"):
         check_tiered_retention(inherited_values(TOPIC, config.layers()))
     cordoned = config.strings("cordoned.log.dirs")
     if "broker" not in config.roles or cordoned == ("*",):
         return
-    if not set(cordoned) <= set(config.log_dirs):
-        raise ConfigError("cordoned.log.dirs", ",".join(cordoned), "only *, or directories of log.dirs")
+    if missing := [path for path in cordoned if path not in config.log_dirs]:
+        sent = "All entries in cordoned.log.dirs must be present in log.dirs or log.dir. Missing entries : "
+        sent += ", ".join(missing)
+        if "*" in cordoned:
+            sent = "When cordoned.log.dirs is set to *, it must not contain other values"
+        expected = "only *, or directories of log.dirs"
+        raise ConfigError("cordoned.log.dirs", ",".join(cordoned), expected, sent=REQUIREMENT + sent)
 
 
 def _check_network(config: BrokerConfig) -> None:
@@ -149,7 +165,9 @@ def _check_network(config: BrokerConfig) -> None:
         raise ConfigError("queued.max.request.bytes", queued, f"at least socket.request.max.bytes ({largest}), or -1")
     overrides = connection_overrides(config.string("max.connections.per.ip.overrides"))
     if config.int("max.connections.per.ip") == 0 and not overrides:
-        raise ConfigError("max.connections.per.ip", 0, "more than 0, as max.connections.per.ip.overrides is empty")
+        sent = "max.connections.per.ip can be set to zero only if max.connections.per.ip.overrides property is set."
+        expected = "more than 0, as max.connections.per.ip.overrides is empty"
+        raise ConfigError("max.connections.per.ip", 0, expected, sent=REQUIREMENT + sent)
     idle_ms, delay_ms = config.int("connections.max.idle.ms"), config.int("connection.failed.authentication.delay.ms")
     if 0 <= idle_ms <= delay_ms:
         expected = f"less than connections.max.idle.ms, which is {idle_ms}"
@@ -166,7 +184,11 @@ def _check_network(config: BrokerConfig) -> None:
         enabled = config.strings("sasl.enabled.mechanisms", inter_broker)
         if mechanism not in enabled:
             expected = f"a mechanism of sasl.enabled.mechanisms: {', '.join(enabled)}"
-            raise ConfigError("sasl.mechanism.inter.broker.protocol", mechanism, expected)
+            sent = (
+                f"{REQUIREMENT}sasl.mechanism.inter.broker.protocol must be included in sasl.enabled.mechanisms when "
+                "SASL is used for inter-broker communication"
+            )
+            raise ConfigError("sasl.mechanism.inter.broker.protocol", mechanism, expected, sent=sent)
 
 
 def connection_overrides(text: str) -> dict[str, int]:
@@ -175,7 +197,11 @@ def connection_overrides(text: str) -> dict[str, int]:
     for pair in filter(None, (part.strip() for part in text.split(","))):
         host, _, count = pair.rpartition(":")
         if not host or not is_host(host.strip()) or not count.strip().isdecimal():
-            raise ConfigError("max.connections.per.ip.overrides", pair, "pairs of the form host:count")
+            sent = f"max.connections.per.ip.overrides contains invalid addresses : {host.strip()}"
+            if host and not count.strip().isdecimal():
+                sent = f'For input string: "{count.strip()}"'
+            expected = "pairs of the form host:count"
+            raise ConfigError("max.connections.per.ip.overrides", pair, expected, sent=sent if host else "")
         overrides[host.strip()] = int(count)
     return overrides
 

@@ -6,15 +6,18 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from klamm.channel import response_class
+from klamm.metadata.image.image import BROKER_RESOURCE
 from klamm.server.config.config_rules import KINDS
 from klamm.server.config.no_effect import warn_of_change
+from klamm.server.network.forwarding import forward
 from klamm.steps import Pace, Work
 
 if TYPE_CHECKING:
+    from klamm.request import RequestContext
     from klamm.server.broker import Broker
 
 
-def complete(broker: Broker, request: Any, results: Mapping[int, Any]) -> Work[Any]:
+def complete(broker: Broker, context: RequestContext, request: Any, results: Mapping[int, Any]) -> Work[Any]:
     """The response to `request`. `results`: those that this broker has decided, by the index of their resource.
 
     Logs a warning for changed settings without effect.
@@ -23,11 +26,11 @@ def complete(broker: Broker, request: Any, results: Mapping[int, Any]) -> Work[A
         rest = [resource for i, resource in enumerate(request.resources) if i not in results]
         if not rest:  # works without a controller
             return response_class(type(request).__schema__.key)(responses=list(results.values()))
-        response = yield broker.controller.send(type(request)(resources=rest, validate_only=request.validate_only))
+        response = yield from _send(broker, context, type(request)(resources=rest, validate_only=request.validate_only))
         others = iter(response.responses)
         response.responses = [results.get(i) or next(others) for i in range(len(request.resources))]
     else:
-        response = yield broker.controller.send(request)
+        response = yield from _send(broker, context, request)
     if not request.validate_only:
         pace = Pace(16)
         for resource, result in zip(request.resources, response.responses, strict=True):
@@ -37,3 +40,10 @@ def complete(broker: Broker, request: Any, results: Mapping[int, Any]) -> Work[A
                 changes = {config.name: config.value for config in resource.configs}
                 warn_of_change(KINDS[resource.resource_type], resource.resource_name, changes)
     return response
+
+
+def _send(broker: Broker, context: RequestContext, request: Any) -> Work[Any]:
+    """Controllers accept some settings of brokers only in an envelope, which shows that a broker has checked them."""
+    if any(resource.resource_type == BROKER_RESOURCE for resource in request.resources):
+        return (yield from forward(broker, context, request))
+    return (yield broker.controller.send(request))

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, Protocol
 
 from klamm.server.config.addresses import PORT_MAX, parse_voters
 from klamm.server.config.keys import Value
-from klamm.server.config.values import ConfigError
+from klamm.server.config.values import REQUIREMENT, ConfigError, split_list
 
 _ENDPOINT: Final = r"(.*)://\[?([0-9a-zA-Z\-%._:]*)\]?:([0-9]+)"
 _NON_ROUTABLE: Final = "0.0.0.0"
@@ -112,24 +112,36 @@ def parse_listeners(key: str, entries: Sequence[str], protocols: Mapping[str, st
     for entry in entries:
         match = re.fullmatch(_ENDPOINT, entry)
         if match is None or not match[1].strip() or int(match[3]) > PORT_MAX:
-            raise ConfigError(key, entry, "entries of the form NAME://host:port")
+            sent = _not_created(entries, f"Unable to parse {entry} to a broker endpoint")
+            if ":" not in entry:
+                sent = f"Unable to parse a listener name from {entry}"
+            raise ConfigError(key, entry, "entries of the form NAME://host:port", sent=sent)
         name = match[1].upper()
         if name not in protocols:
-            raise ConfigError(key, entry, f"only listeners with a security protocol in {PROTOCOL_MAP}")
+            sent = _not_created(entries, f"No security protocol defined for listener {name}")
+            raise ConfigError(key, entry, f"only listeners with a security protocol in {PROTOCOL_MAP}", sent=sent)
         endpoints.append(Endpoint(name, match[2], int(match[3]), protocols[name]))
     if len({endpoint.name for endpoint in endpoints}) != len(endpoints):
-        raise ConfigError(key, ",".join(entries), "a different name for each listener")
+        sent = _not_created(entries, f"Each listener must have a different name, listeners: [{', '.join(entries)}]")
+        raise ConfigError(key, ",".join(entries), "a different name for each listener", sent=sent)
     return tuple(endpoints)
+
+
+def _not_created(entries: Sequence[str], reason: str) -> str:
+    """Kafka's message for invalid listeners."""
+    return f"Error creating broker listeners from '[{', '.join(entries)}]': {reason}"
 
 
 def _security_protocols(settings: Settings, controller_names: Sequence[str]) -> dict[str, str]:
     text = str(settings.get(PROTOCOL_MAP) or "")
     protocols: dict[str, str] = {}
-    for pair in re.split(r"\s*,\s*", text) if text else ():
+    # Kafka allows commas at the end. `single_node` appends an entry after them.
+    for pair in filter(None, split_list(text)):
         name, colon, protocol = (part.strip() for part in pair.rpartition(":"))
         if not colon or not name or protocol.upper() not in SECURITY_PROTOCOLS:
             options = ", ".join(SECURITY_PROTOCOLS)
-            raise ConfigError(PROTOCOL_MAP, pair, f"pairs of the form NAME:PROTOCOL, with one of {options}")
+            sent = f"Invalid security protocol `{protocol}` defined in {PROTOCOL_MAP}" if colon else ""
+            raise ConfigError(PROTOCOL_MAP, pair, f"pairs of the form NAME:PROTOCOL, with one of {options}", sent=sent)
         protocols[name.upper()] = protocol.upper()
     if not settings.is_set(PROTOCOL_MAP):
         # Controller listeners default to PLAINTEXT if no listener uses another security protocol (KIP-978).
@@ -187,7 +199,10 @@ def _check_ports(endpoints: Sequence[Endpoint]) -> None:
         versions = sorted(_ip_version(endpoint.host) for endpoint in sharing)
         if len(sharing) > 1 and versions != [4, 6]:
             listed = ",".join(map(str, sharing))
-            raise ConfigError(LISTENERS, listed, "a different port for each, unless one is IPv4 and the other IPv6")
+            entries = [str(endpoint) for endpoint in endpoints]
+            sent = _not_created(entries, f"Each listener must have a different port, listeners: [{', '.join(entries)}]")
+            expected = "a different port for each, unless one is IPv4 and the other IPv6"
+            raise ConfigError(LISTENERS, listed, expected, sent=sent)
 
 
 def _ip_version(host: str) -> int:
@@ -206,7 +221,13 @@ def check_listeners(listeners: Listeners, roles: Iterable[str]) -> None:
     controllers = ",".join(listeners.controller_names)
     if "controller" in roles:
         if not set(listeners.controller_names) <= bound:
-            raise ConfigError(CONTROLLER_NAMES, controllers, f"only names of {LISTENERS}, as this node is a controller")
+            which = "only contain values" if listeners.controller else "contain at least one value"
+            sent = (
+                f"{REQUIREMENT}{CONTROLLER_NAMES} must {which} appearing in the 'listeners' configuration when running "
+                "the KRaft controller role"
+            )
+            expected = f"only names of {LISTENERS}, as this node is a controller"
+            raise ConfigError(CONTROLLER_NAMES, controllers, expected, sent=sent)
     else:
         if listeners.controller:
             raise ConfigError(
@@ -234,6 +255,10 @@ def _check_broker_listeners(listeners: Listeners, bound: set[str]) -> None:
         raise ConfigError(ADVERTISED, names, f"at least one listener that is not in {CONTROLLER_NAMES}")
     if listeners.inter_broker not in advertised:
         expected = f"an advertised listener: {' or '.join(sorted(advertised))}"
-        raise ConfigError("inter.broker.listener.name", listeners.inter_broker, expected)
+        sent = (
+            f"{REQUIREMENT}inter.broker.listener.name must be a listener name defined in {ADVERTISED}. The valid "
+            f"options based on currently configured listeners are {names}"
+        )
+        raise ConfigError("inter.broker.listener.name", listeners.inter_broker, expected, sent=sent)
     if not advertised <= bound:
         raise ConfigError(ADVERTISED, names, f"only names of {LISTENERS}: {', '.join(sorted(bound))}")

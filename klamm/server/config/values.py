@@ -1,6 +1,6 @@
 """Parses and renders values of settings, like Kafka's ConfigDef.
 
-An invalid value raises `ConfigError` with the key, the value, and what is expected.
+An invalid value raises `ConfigError` with the key, the value, what is expected, and Kafka's message for responses.
 """
 
 from __future__ import annotations
@@ -33,6 +33,8 @@ from klamm.server.config.keys import (
 )
 
 HIDDEN: Final = "[hidden]"
+REQUIREMENT: Final = "requirement failed: "
+"""The start of Kafka's messages about settings of a node that contradict each other."""
 
 BITS: Final[dict[str, int]] = {SHORT: 16, INT: 32, LONG: 64}
 
@@ -51,9 +53,13 @@ _DURATION: Final = (
 
 
 class ConfigError(ValueError):
-    """An invalid setting. `value`: None if it is missing or secret. `origin`: where it was set, if known."""
+    """An invalid setting. `value`: None if it is missing or secret. `origin`: where it was set, if known.
 
-    def __init__(self, name: str, value: object, expected: str, origin: str = "") -> None:
+    `sent`: Kafka's message for this error, if it has one.
+    """
+
+    def __init__(self, name: str, value: object, expected: str, origin: str = "", *, sent: str = "") -> None:
+        self._sent = sent
         self.name = name
         self.value = value
         self.expected = expected
@@ -61,6 +67,16 @@ class ConfigError(ValueError):
         place = f" ({origin})" if origin else ""
         invalid = "" if value is None else f"{value!r} is not valid{place}; "
         super().__init__(f"{name}: {invalid}expected {expected}")
+
+    @property
+    def sent(self) -> str:
+        """The message for a response."""
+        return self._sent or str(self)
+
+
+def invalid_value(name: str, value: object, reason: str) -> str:
+    """The message of Kafka's ConfigException."""
+    return f"Invalid value {value} for configuration {name}: {reason}"
 
 
 class Paths(str):
@@ -86,10 +102,11 @@ def split_list(text: str) -> tuple[str, ...]:
 def parse(key: ConfigKey, text: str) -> Value:
     """Parse and check `text`. Raises ConfigError."""
     value = split_list(text) if key.type == LIST else _convert(key, text.strip(_TRIM))
-    if isinstance(value, tuple):
-        value = _list(key, value)
-    if value is None or not _is_valid(key, value):
-        raise ConfigError(key.name, HIDDEN if key.is_sensitive else text, expected(key))
+    if isinstance(value, tuple) and not isinstance(key.valid, Rule):
+        value = tuple(dict.fromkeys(value))
+    fault = _wrong_type(key, text) if value is None else _fault(key, value)
+    if value is None or fault:
+        raise ConfigError(key.name, HIDDEN if key.is_sensitive else text, expected(key), sent=fault)
     return value
 
 
@@ -170,29 +187,53 @@ def _integer(text: str, bits: int) -> int | None:
     return number if -(1 << bits - 1) <= number < 1 << bits - 1 else None
 
 
-def _list(key: ConfigKey, entries: tuple[str, ...]) -> tuple[str, ...] | None:
-    """The entries without duplicates. None if one is empty, or the list is and must not be (Kafka's ValidList)."""
-    if isinstance(key.valid, Rule):
-        return entries
-    if "" in entries or (key.non_empty and not entries):
-        return None
-    return tuple(dict.fromkeys(entries))
+def _wrong_type(key: ConfigKey, text: str) -> str:
+    reasons = {BOOLEAN: "Expected value to be either true or false", CLASS: f"Class {text} could not be found."}
+    return invalid_value(key.name, text, reasons.get(key.type, f"Not a number of type {key.type}"))
 
 
-def _is_valid(key: ConfigKey, value: Value) -> bool:
+def _fault(key: ConfigKey, value: Value) -> str:
+    """Kafka's message for a value that `key` does not allow; empty for a valid one."""
+    if isinstance(value, tuple) and not isinstance(key.valid, Rule):
+        return _fault_of_list(key, value)
+    reason = _reason(key, value)
+    if not reason:
+        return ""
+    shown = render(value, key.type)
+    return invalid_value(key.name, f"[{', '.join(value)}]" if isinstance(value, tuple) else shown, reason)
+
+
+def _fault_of_list(key: ConfigKey, entries: tuple[str, ...]) -> str:
+    """Kafka's ValidList."""
+    if key.non_empty and not entries:
+        options = f"[{', '.join(key.valid.options)}]" if isinstance(key.valid, OneOf) else "any non-empty value"
+        return f"Configuration '{key.name}' must not be empty. Valid values include: {options}"
+    for entry in entries:
+        if not entry:
+            return f"Configuration '{key.name}' values must not be empty."
+        if reason := _reason(key, entry):
+            return invalid_value(key.name, entry, reason)
+    return ""
+
+
+def _reason(key: ConfigKey, value: Value) -> str:
     valid = key.valid
-    if valid is None:
-        return True
     if isinstance(valid, Range):
         assert isinstance(value, int | float)
         # In this form, NaN is outside every range.
-        return (valid.low is None or value >= valid.low) and (valid.high is None or value <= valid.high)
-    if isinstance(valid, OneOf):
-        values = value if isinstance(value, tuple) else (value,)
-        if valid.ignore_case:
-            return {str(item).upper() for item in values} <= {option.upper() for option in valid.options}
-        return set(values) <= set(valid.options)
-    return _RULES[valid.name](value)
+        if valid.low is not None and not value >= valid.low:
+            return f"Value must be at least {valid.low}"
+        if valid.high is not None and not value <= valid.high:
+            return f"Value must be no more than {valid.high}"
+    elif isinstance(valid, OneOf):
+        options = [option.upper() for option in valid.options] if valid.ignore_case else valid.options
+        if (str(value).upper() if valid.ignore_case else value) not in options:
+            return f"String must be one of{' (case insensitive)' if valid.ignore_case else ''}: {', '.join(options)}"
+    elif valid is not None:
+        is_valid, reason = _RULES[valid.name]
+        if not is_valid(value):
+            return reason.format(name=key.name, value=value) or f"expected {valid.expected}"
+    return ""
 
 
 def _is_gzip_level(value: Value) -> bool:
@@ -230,14 +271,23 @@ def _is_duration(text: str) -> bool:
     return (-seconds if sign == "-" else seconds) >= 0
 
 
-_RULES: Final[dict[str, Callable[[Value], bool]]] = {
-    NON_EMPTY.name: bool,
-    GZIP_LEVEL.name: _is_gzip_level,
-    QUORUM_VOTERS.name: _are_voters,
-    BOOTSTRAP_SERVERS.name: _are_addresses,
-    THROTTLED_REPLICAS.name: _are_throttled_replicas,
-    SHARE_OFFSET_RESET.name: _is_share_offset_reset,
+_RULES: Final[dict[str, tuple[Callable[[Value], bool], str]]] = {
+    NON_EMPTY.name: (bool, "String must be non-empty"),
+    GZIP_LEVEL.name: (_is_gzip_level, "Value must be between 1 and 9 or equal to -1"),
+    QUORUM_VOTERS.name: (_are_voters, ""),
+    BOOTSTRAP_SERVERS.name: (_are_addresses, ""),
+    THROTTLED_REPLICAS.name: (
+        _are_throttled_replicas,
+        "{name} must be the literal '*' or a list of replicas in the following format: "
+        "[partitionId]:[brokerId],[partitionId]:[brokerId],...",
+    ),
+    SHARE_OFFSET_RESET.name: (
+        _is_share_offset_reset,
+        "Invalid value `{value}` for configuration {name}. The value must be either 'earliest', 'latest' or of the "
+        "format 'by_duration:<PnDTnHnMn.nS>'.",
+    ),
 }
+"""The check of each rule, and Kafka's reason; none for settings that no request can change."""
 
 
 def _java_double(value: float) -> str:

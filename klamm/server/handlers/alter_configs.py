@@ -5,9 +5,9 @@ The controller decides; this broker first checks what only a broker can. Loggers
 
 from __future__ import annotations
 
-from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse
+from klamm.metadata.controller.config_changes import SET, Alteration
 from klamm.metadata.image.image import BROKER_RESOURCE
 from klamm.request import RequestContext
 from klamm.server.broker import Broker
@@ -27,10 +27,8 @@ def handle(broker: Broker, context: RequestContext, request: AlterConfigsRequest
         if resource.resource_type != BROKER_RESOURCE:
             continue
         try:
-            if any(c.value is None for c in resource.configs):
-                raise KafkaError(errors.INVALID_REQUEST, "a null value is not possible here")
-            settings = {c.name: c.value for c in resource.configs if c.value is not None}
-            check_replacement(broker, resource.resource_name, settings)
+            changes = [Alteration(c.name, SET, c.value) for c in resource.configs]
+            check_replacement(broker, resource.resource_name, changes)
         except KafkaError as error:
             answered[i] = Result(
                 error_code=error.code,
@@ -38,5 +36,5 @@ def handle(broker: Broker, context: RequestContext, request: AlterConfigsRequest
                 resource_type=resource.resource_type,
                 resource_name=resource.resource_name,
             )
-    response: AlterConfigsResponse = yield from complete(broker, request, answered)
+    response: AlterConfigsResponse = yield from complete(broker, context, request, answered)
     return response

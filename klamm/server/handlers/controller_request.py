@@ -9,4 +9,4 @@ from klamm.server.broker import Broker
 
 
 def handle(broker: Broker, context: RequestContext, request: Message) -> Message | Reply[Message]:
-    return broker.metadata.submit(request)
+    return broker.metadata.submit(request, is_direct=not context.is_forwarded)

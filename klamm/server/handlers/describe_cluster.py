@@ -29,10 +29,11 @@ def handle(broker: Broker, context: RequestContext, request: DescribeClusterRequ
         mismatched = errors.MISMATCHED_ENDPOINT_TYPE
         if context.api_version < _ENDPOINT_TYPE_SINCE:
             mismatched = errors.INVALID_REQUEST  # this version cannot ask for controllers
-        here, requested = ("controller", "brokers") if on_controller else ("broker", "controllers")
+        here, requested = ("CONTROLLER", "BROKER") if on_controller else ("BROKER", "CONTROLLER")
+        message = f"The request was sent to an endpoint of type {here}, but we wanted an endpoint of type {requested}"
         return DescribeClusterResponse(
             error_code=mismatched if known else errors.UNSUPPORTED_ENDPOINT_TYPE,
-            error_message=f"this is a {here}'s listener; send requests for {requested} to one of theirs",
+            error_message=message if known else f"Unsupported endpoint type {request.endpoint_type}",
             cluster_id="",
             brokers=[],
         )

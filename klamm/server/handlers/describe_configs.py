@@ -14,13 +14,14 @@ from klamm.kproto.messages.describe_configs import DescribeConfigsRequest, Descr
 from klamm.metadata.controller.topic_names import invalid_name_reason
 from klamm.metadata.image.image import (
     BROKER_RESOURCE,
+    GROUP_RESOURCE,
     TOPIC_RESOURCE,
     MetadataImage,
 )
 from klamm.request import RequestContext
 from klamm.server.broker import Broker
 from klamm.server.config import log_levels
-from klamm.server.config.broker_changes import BROKER_LOGGER_RESOURCE, check_broker_id
+from klamm.server.config.broker_changes import BROKER_LOGGER_RESOURCE, check_own_id
 from klamm.server.config.config_rules import KINDS
 from klamm.server.config.describe import (
     DYNAMIC_BROKER_LOGGER_CONFIG,
@@ -50,7 +51,7 @@ def handle(broker: Broker, context: RequestContext, request: DescribeConfigsRequ
     shapes = _Shapes(broker, image, request, context.api_version)
     for part in in_parts(request.resources, _RESOURCES_PER_STEP):
         if any(requested.resource_type not in _DESCRIBED for requested in part):
-            raise KafkaError(errors.INVALID_REQUEST, "a resource has a type without settings")
+            raise KafkaError(errors.INVALID_REQUEST)
         yield
     results: list[Any] = []
     size_bytes = 0
@@ -129,13 +130,14 @@ def _check(broker: Broker, image: MetadataImage, requested: Requested) -> None:
             raise KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION)
     elif kind == BROKER_RESOURCE:
         if name:
-            check_broker_id(broker, name)
+            check_own_id(broker, name, "Broker", "Unexpected broker id, expected {} or empty string, but received {}")
     elif kind == BROKER_LOGGER_RESOURCE:
         if not name:
-            raise KafkaError(errors.INVALID_REQUEST, "broker loggers need the id of their broker as resource name")
-        check_broker_id(broker, name)
+            raise KafkaError(errors.INVALID_REQUEST, "Broker id must not be empty")
+        check_own_id(broker, name, "Broker", "Unexpected broker id, expected {} but received {}")
     elif not name:
-        raise KafkaError(errors.INVALID_REQUEST, "the resource name of a subscription or group must not be empty")
+        what = "Group" if kind == GROUP_RESOURCE else "Client metrics subscription"
+        raise KafkaError(errors.INVALID_REQUEST, f"{what} name must not be empty")
 
 
 def _describe(broker: Broker, image: MetadataImage, requested: Requested, names: set[str]) -> list[ConfigEntry]:

@@ -41,6 +41,7 @@ def handle(broker: Broker, context: RequestContext, request: EnvelopeRequest) ->
         context.connection_id,
         f"{principal.type}:{principal.name}",
         is_token=principal.token_authenticated,
+        is_forwarded=True,
     )
     count = broker.request_counts.of(header.api_key, header.api_version, header.client_id)
     count.requests += 1

@@ -51,5 +51,5 @@ def handle(
             answered[i] = Result(
                 error_code=error.code, error_message=error.message, resource_type=kind, resource_name=name
             )
-    response: IncrementalAlterConfigsResponse = yield from complete(broker, request, answered)
+    response: IncrementalAlterConfigsResponse = yield from complete(broker, context, request, answered)
     return response

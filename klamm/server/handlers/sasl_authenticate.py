@@ -9,7 +9,7 @@ from klamm.kproto.messages.sasl_authenticate import SaslAuthenticateRequest, Sas
 from klamm.request import RequestContext
 from klamm.server.broker import Broker
 
-_MESSAGE = "this listener does not use SASL, or the client is authenticated already"
+_MESSAGE = "SaslAuthenticate request received after successful authentication"
 
 
 def handle(broker: Broker, context: RequestContext, request: SaslAuthenticateRequest) -> SaslAuthenticateResponse:

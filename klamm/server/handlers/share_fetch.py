@@ -141,7 +141,7 @@ def _row(index: int, found: Fetched | KafkaError | None, acknowledged: Acknowled
         acquired_records=[],
     )
     if isinstance(found, KafkaError):
-        row.error_code, row.error_message = found.code, found.message
+        row.error_code = found.code  # Kafka sends no message
     elif found is not None:
         row.records = found.records
         row.acquired_records = [

@@ -11,7 +11,15 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import apis
-from klamm.kproto.errors import LOST_FETCH_SESSION, UNKNOWN_SERVER_ERROR, KafkaError, ProtocolError
+from klamm.kproto.errors import (
+    CLUSTER_AUTHORIZATION_FAILED,
+    GROUP_AUTHORIZATION_FAILED,
+    LOST_FETCH_SESSION,
+    UNKNOWN_SERVER_ERROR,
+    KafkaError,
+    ProtocolError,
+    Unexplained,
+)
 from klamm.kproto.schema import Field, Message, Struct
 from klamm.steps import do_at_once
 
@@ -45,8 +53,31 @@ _WITH_RESULTS: Final = {
     apis.ALTER_PARTITION_REASSIGNMENTS: 32767, apis.ELECT_LEADERS: 32767, apis.FETCH: 12, apis.METADATA: 32767,
 }  # fmt: skip
 """APIs whose results have the error of the whole request too, up to that version."""
+_WITHOUT_MESSAGE: Final = (apis.SHARE_FETCH, apis.SHARE_ACKNOWLEDGE)
+"""APIs for which Kafka sends only the code if the whole request fails."""
+_REFUSALS: Final[dict[int, str | None]] = {
+    **dict.fromkeys((
+        apis.PRODUCE, apis.CREATE_PARTITIONS, apis.DESCRIBE_GROUPS, apis.DELETE_GROUPS, apis.DESCRIBE_CLIENT_QUOTAS,
+        apis.DESCRIBE_USER_SCRAM_CREDENTIALS, apis.CONSUMER_GROUP_HEARTBEAT, apis.CONSUMER_GROUP_DESCRIBE,
+        apis.SHARE_GROUP_HEARTBEAT, apis.SHARE_GROUP_DESCRIBE, apis.STREAMS_GROUP_HEARTBEAT,
+        apis.STREAMS_GROUP_DESCRIBE, apis.SHARE_FETCH, apis.SHARE_ACKNOWLEDGE,
+    )),
+    apis.CREATE_TOPICS: "Authorization failed.",
+}  # fmt: skip
+"""Kafka's message for a missing permission, where it is not the default one of the code."""
 _REQUESTED_AS: Final = {"partition_index": "partition"}
 """A field of a result -> its name in the request, if that has no field of the same name."""
+
+
+def refusal(api_key: int, version: int, code: int) -> KafkaError:
+    """The error for a missing permission, with Kafka's message."""
+    if api_key == apis.FIND_COORDINATOR and version >= 4 and code != CLUSTER_AUTHORIZATION_FAILED:
+        return KafkaError(code, "")
+    if api_key == apis.DESCRIBE_SHARE_GROUP_OFFSETS and code == GROUP_AUTHORIZATION_FAILED:
+        return Unexplained(code)
+    if api_key not in _REFUSALS:
+        return KafkaError(code)
+    return Unexplained(code) if _REFUSALS[api_key] is None else KafkaError(code, _REFUSALS[api_key])
 
 
 def error_response(route: Route, version: int, error: Exception, request: Message | None = None) -> Message:
@@ -65,6 +96,9 @@ def error_response_in_steps(route: Route, version: int, error: Exception, reques
         log.error("%s version %d failed", route.api.name, version, exc_info=error)
         error = KafkaError(UNKNOWN_SERVER_ERROR)
     fields, key = route.response.__schema__.fields, route.api.key
+    if key in _WITHOUT_MESSAGE:
+        log.debug("%s failed: %s", route.api.name, error)
+        error = Unexplained(error.code)
     top = next((field for field in fields if field.name == "error_code"), None)
     results = None if key == apis.DESCRIBE_LOG_DIRS else _results(fields, version)
     has_results = results is not None and request is not None
@@ -110,7 +144,7 @@ def _results(fields: Sequence[Field], version: int) -> Field | None:
 
 
 def _error_values(fields: Sequence[Field], version: int, error: KafkaError) -> dict[str, Any]:
-    values = {**dict.fromkeys(_CODES, error.code), "error_message": error.message}
+    values = {**dict.fromkeys(_CODES, error.code), "error_message": error.sent}
     return {f.name: values[f.name] for f in fields if f.name in values and (f.exists_in(version) or f.ignorable)}
 
 

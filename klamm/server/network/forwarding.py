@@ -6,16 +6,19 @@ import ipaddress
 import struct
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.kproto import errors
-from klamm.kproto.codec import decode_in_steps
+from klamm.channel import response_class
+from klamm.kproto import apis, errors
+from klamm.kproto.codec import decode_in_steps, encode_in_steps
 from klamm.kproto.errors import KafkaError, ProtocolError, info
 from klamm.kproto.messages.envelope import EnvelopeRequest, EnvelopeResponse
+from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.state_files import DefaultPrincipalData
 from klamm.reply import Reply
 from klamm.server.network.call import Call
 from klamm.server.network.routes import KnownHeader
 
 if TYPE_CHECKING:
+    from klamm.kproto.schema import Message
     from klamm.request import RequestContext
     from klamm.server.broker import Broker
     from klamm.server.network.connection import Connection
@@ -100,6 +103,28 @@ class ForwardedCall:
         body_at = 8 + (version >= route.tagged_from)
         response, _ = yield from decode_in_steps(route.response, b"".join(encoded), body_at, version)
         return (yield from call.encode(call.throttle(response, self._connection)))
+
+
+def forward(broker: Broker, context: RequestContext, request: Message) -> Work[Any]:
+    """The controller's response to a part of a client's request, which this broker has checked. Raises KafkaError."""
+    api, version = apis.APIS[context.api_key], context.api_version
+    header = RequestHeader(
+        request_api_key=api.key, request_api_version=version, correlation_id=0, client_id=context.client_id
+    )
+    parts: list[Any] = [header.encode(api.request_header_version(version))]
+    yield from encode_in_steps(request, parts, version)
+    response = yield broker.controller.call(
+        lambda: broker.metadata.submit(request), _envelope(context, b"".join(parts))
+    )
+    if not isinstance(response, EnvelopeResponse):
+        return response
+    if response.error_code:
+        raise KafkaError(response.error_code)
+    body_at = 4 + api.response_header_version(version)
+    decoded, _ = yield from decode_in_steps(
+        response_class(api.key), bytes(response.response_data or b""), body_at, version
+    )
+    return decoded
 
 
 def _failed(call: Call, frame: bytes, error: KafkaError) -> Work[HandlerResult]:

@@ -66,11 +66,10 @@ def refuse(result: Result, error: KafkaError, partition: Partition | None) -> No
         result.error_message = error.client_message
     elif isinstance(error, OpensTooLarge) or (isinstance(error, CorruptBatch) and error.stage == "batches"):
         result.error_message = error.message
-    elif isinstance(error, InvalidRecords):
-        result.error_message = error.message
+    elif isinstance(error, InvalidRecords) and partition is not None:
+        result.error_message, rows = error.in_response(f"{partition.topic}-{partition.index}")
         result.record_errors = [
-            Result.BatchIndexAndErrorMessage(batch_index=index, batch_index_error_message=why)
-            for index, why in error.record_errors
+            Result.BatchIndexAndErrorMessage(batch_index=index, batch_index_error_message=why) for index, why in rows
         ]
 
 

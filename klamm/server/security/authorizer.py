@@ -13,7 +13,7 @@ from klamm.kproto.codec import decode_in_steps, encode_in_steps
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.uuids import ZERO
 from klamm.metadata.image.image import GROUP_RESOURCE, TOPIC_RESOURCE
-from klamm.server.network.error_responses import error_rows
+from klamm.server.network.error_responses import error_rows, refusal
 from klamm.server.network.portions import completed
 from klamm.server.security.access import Check
 from klamm.server.security.permissions import CLUSTER, Authorizer, Operation, Resource, ResourceType, log_denial
@@ -157,7 +157,10 @@ class Authorization:
     def _require(self, operation: Operation, resource: Resource) -> None:
         if self._is_refused(operation, resource):
             log_denial(self._context, operation, resource)
-            raise KafkaError(_ERRORS[resource.type])
+            raise self._refusal(resource.type)
+
+    def _refusal(self, kind: ResourceType) -> KafkaError:
+        return refusal(self._context.api_key, self._context.api_version, _ERRORS[kind])
 
     # -- the request
 
@@ -270,7 +273,7 @@ class Authorization:
         for refused in self._refused:
             outer = refused.check.field.rpartition(".")[0]
             holder = getattr(response, outer)[refused.place] if outer else response
-            error = KafkaError(_ERRORS[refused.type])
+            error = self._refusal(refused.type)
             name, rows = yield from error_rows(type(holder), self._context.api_version, error, refused.rest)
             results.append((holder, name, rows))
             if refused.is_all:  # the handler was given an empty array, which means everything to some

@@ -147,14 +147,14 @@ class Delivery:
         try:
             for first, last, kind in acknowledgements:
                 if last >= self.new_offset:
-                    raise KafkaError(errors.INVALID_REQUEST, f"offset {last} has not been acquired")
+                    which = "first" if first >= self.new_offset else "last"
+                    message = f"Batch record not found. The {which} offset in request is past acquired records."
+                    raise KafkaError(errors.INVALID_REQUEST, message)
                 for span in self._cut_out(max(first, self.start_offset), last):
                     if not span.is_held:
-                        raise KafkaError(errors.INVALID_RECORD_STATE, f"offset {span.first} is not acquired")
+                        raise KafkaError(errors.INVALID_RECORD_STATE, _not_acquired(span))
                     if span.member != member:
-                        raise KafkaError(
-                            errors.INVALID_RECORD_STATE, f"another member has acquired offset {span.first}"
-                        )
+                        raise KafkaError(errors.INVALID_RECORD_STATE, "Member is not the owner of batch record")
                     if kind == RENEW:
                         renewed.append(span)
                     else:
@@ -279,6 +279,13 @@ class Delivery:
         left.last = offset - 1
         self.spans.insert(index + 1, right)
         return index + 1
+
+
+def _not_acquired(span: Span) -> str:
+    """Kafka keeps one state for a whole batch until its records differ."""
+    if (span.first, span.last) == span.batch:
+        return "The batch cannot be acknowledged. The batch is not in the acquired state."
+    return "The offset cannot be acknowledged. The offset is not acquired."
 
 
 def _begin(span: Span, target: int) -> StateBatch:

@@ -218,7 +218,7 @@ class SharePartition:
         assert self._delivery is not None
         settings = self._settings()
         if not settings.is_renewal_enabled and any(one.type == RENEW for one in acknowledgements):
-            raise KafkaError(errors.INVALID_RECORD_STATE, "share.renew.acknowledge.enable of the group is false")
+            raise KafkaError(errors.INVALID_RECORD_STATE, "Renewing acquisition locks is not enabled for the group.")
         until_ms = self._clock.monotonic_ms() + settings.record_lock_duration_ms
         changed = self._delivery.acknowledge(member, acknowledgements, settings.delivery_count_limit, until_ms)
         return self._store(changed, [one for one in acknowledgements if one.type == REJECT])

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.kproto import errors
-from klamm.kproto.errors import KafkaError
+from klamm.kproto.errors import KafkaError, Unexplained
 from klamm.metadata.image.image import EMPTY
 from klamm.reply import Reply, gather
 from klamm.server.shares.dead_letters import DeadLetters
@@ -40,10 +40,13 @@ class SharePartitions:
 
     def fetched(self, key: SharePartitionKey) -> SharePartition:
         """A share partition that members have fetched. Raises KafkaError."""
+        topic = self._broker.metadata.image.topics.by_id.get(key.topic_id)
+        if topic is None or key.partition not in topic.partitions:
+            raise Unexplained(errors.UNKNOWN_TOPIC_OR_PARTITION if topic else errors.UNKNOWN_TOPIC_ID)
         self._broker.replicas.by_id(key.topic_id, key.partition)
         found = self._by_key.get(key)
         if found is None or not found.is_loaded or found.failure is not None:
-            raise KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION, "the group has acquired no records of this partition")
+            raise KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION)
         return found
 
     def get(self, key: SharePartitionKey) -> SharePartition:

@@ -162,7 +162,7 @@ def test_every_static_voter_must_be_registered() -> None:
     assert refusal(decide(state, update)).endswith("Controller 3 does not support this feature.")
     known = image(default_levels(27), own)
     assert decide(known, update, static_voters=(1,)).response.error_code == errors.NONE
-    reason = "Controller 4 is not registered and may not support this feature."
+    reason = "controller 4 has not registered, and may not support this feature"
     assert refusal(decide(known, update, static_voters=(1, 4))).endswith(reason)
 
 

@@ -15,11 +15,11 @@ from klamm.server.config.resource_rules import check_client_metrics, check_group
     ("settings", "start"),
     [
         ({"retention.m": "1"}, "Unknown topic config name: retention.m"),
-        ({"retention.ms": "x"}, "retention.ms"),
-        ({"retention.ms": "-2"}, "retention.ms"),
-        ({"cleanup.policy": "delete,"}, "cleanup.policy"),
-        ({"min.compaction.lag.ms": "2", "max.compaction.lag.ms": "1"}, "min.compaction.lag.ms"),
-        ({"remote.storage.enable": "true"}, "remote.storage.enable"),
+        ({"retention.ms": "x"}, "Invalid value x for configuration retention.ms: Not a number of type LONG"),
+        ({"retention.ms": "-2"}, "Invalid value -2 for configuration retention.ms: Value must be at least -1"),
+        ({"cleanup.policy": "delete,"}, "Configuration 'cleanup.policy' values must not be empty."),
+        ({"min.compaction.lag.ms": "2", "max.compaction.lag.ms": "1"}, "conflict topic config setting"),
+        ({"remote.storage.enable": "true"}, "Tiered Storage functionality is disabled"),
     ],
 )
 def test_bad_topic_settings(settings: dict[str, str], start: str) -> None:
@@ -31,7 +31,7 @@ def test_bad_topic_settings(settings: dict[str, str], start: str) -> None:
 
 def test_a_topic_may_contradict_the_brokers_value() -> None:
     layers = Layers(static={"log.cleaner.max.compaction.lag.ms": "5"}, resource={"min.compaction.lag.ms": "6"})
-    with pytest.raises(KafkaError, match=r"max.compaction.lag.ms, which is 5"):
+    with pytest.raises(KafkaError, match=r"\(6\) > max.compaction.lag.ms \(5\)"):
         check_topic(layers, {})
 
 
@@ -57,6 +57,8 @@ def test_good_topic_settings() -> None:
         ({"remote.log.copy.disable": "true"}, None),
         ({"remote.log.copy.disable": "true", "local.retention.ms": "604800000"}, None),
         ({"remote.log.copy.disable": "true", "local.retention.ms": "5"}, "local.retention.ms"),
+        ({"retention.ms": "5", "remote.copy.lag.ms": "5"}, None),
+        ({"retention.ms": "5", "remote.copy.lag.ms": "6"}, "remote.copy.lag.ms: Value must not exceed"),
     ],
 )
 def test_tiered_topics(settings: dict[str, str], refused: str | None) -> None:
@@ -66,7 +68,7 @@ def test_tiered_topics(settings: dict[str, str], refused: str | None) -> None:
     else:
         with pytest.raises(KafkaError) as caught:
             check_topic(layers, {})
-        assert caught.value.message.startswith(f"{refused}: ")
+        assert refused in caught.value.message
 
 
 def test_disabling_tiering_requires_a_choice_for_remote_data() -> None:
@@ -107,7 +109,7 @@ def test_groups(settings: dict[str, str], static: dict[str, str], refused: str |
         with pytest.raises(KafkaError) as caught:
             check_group(layers)
         assert caught.value.code == errors.INVALID_CONFIG
-        assert caught.value.message.startswith(f"{refused}: ")
+        assert refused in caught.value.message
 
 
 @pytest.mark.parametrize(
@@ -142,11 +144,11 @@ def test_settings_are_checked_as_a_whole() -> None:
     with pytest.raises(KafkaError, match=r"min.compaction.lag.ms"):
         check_settings("topic", "t", layers, {"max.compaction.lag.ms": "5", "min.compaction.lag.ms": "6"})
     check_settings("group", "g", Layers(), {"share.isolation.level": "read_committed"})
-    with pytest.raises(KafkaError, match="name of a group"):
+    with pytest.raises(KafkaError, match="Default group resources"):
         check_settings("group", "", Layers(), {})
-    with pytest.raises(KafkaError, match="requires a name"):
+    with pytest.raises(KafkaError, match="name can't be empty"):
         check_settings("client-metrics", "", Layers(), {})
-    with pytest.raises(KafkaError, match="not a broker id"):
+    with pytest.raises(KafkaError, match="Unable to parse broker name"):
         check_settings("broker", "x", Layers(), {})
 
 

@@ -18,4 +18,4 @@ def test_results_of_the_broker_need_no_controller() -> None:
     request = IncrementalAlterConfigsRequest(resources=resources, validate_only=False)
     settled = Result(error_code=0, resource_type=BROKER_LOGGER_RESOURCE, resource_name="1")
     without_controller = Broker()
-    assert do_at_once(complete(without_controller, request, {0: settled})).responses == [settled]
+    assert do_at_once(complete(without_controller, None, request, {0: settled})).responses == [settled]

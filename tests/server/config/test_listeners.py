@@ -45,6 +45,13 @@ def test_a_combined_node() -> None:
     assert (listeners.inter_broker, listeners.inter_broker_security_protocol) == ("PLAINTEXT", "PLAINTEXT")
 
 
+@pytest.mark.parametrize("end", [",", " , ", ",,\t"])
+@pytest.mark.parametrize("entries", ["PLAINTEXT : PLAINTEXT", "PLAINTEXT:PLAINTEXT , CONTROLLER:PLAINTEXT"])
+def test_the_protocol_map_can_end_with_commas(end: str, entries: str) -> None:
+    listeners = BrokerConfig.load(overrides={"listener.security.protocol.map": entries + end}).listeners
+    assert listeners.security_protocols == {"PLAINTEXT": "PLAINTEXT", "CONTROLLER": "PLAINTEXT"}
+
+
 def test_listeners_are_advertised_as_they_are_by_default() -> None:
     listeners = resolve(COMBINED + "controller.listener.names=C\nlisteners=PLAINTEXT://h:9092,C://h:9093")
     assert listeners.advertised_broker == listeners.broker

@@ -85,7 +85,7 @@ async def test_the_reason_of_a_failed_creation_is_in_the_status(
         while (details := missing(await join(client, of))) == ["Internal topics are missing: bad"]:
             await asyncio.sleep(0.01)
     await join(client, of)
-    reason = "cleanup.policy: 'nonsense' is not valid; expected a comma-separated list, of compact, delete"
+    reason = "Invalid value nonsense for configuration cleanup.policy: String must be one of: compact, delete"
     assert details == [f"Internal topics are missing: bad; Creation failed: bad ({reason})."]
     assert [row.getMessage() for row in caplog.records].count(
         f"cannot create topic bad of a streams application: {reason}"

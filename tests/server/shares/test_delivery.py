@@ -152,6 +152,23 @@ def test_all_acknowledgements_or_none() -> None:
     assert delivery.start_offset == 5
 
 
+@pytest.mark.parametrize(
+    ("first", "last", "message"),
+    [
+        (0, 9, "The batch is not in the acquired state."),
+        (0, 4, "The offset is not acquired."),
+        (9, 10, "The last offset in request is past acquired records."),
+        (10, 11, "The first offset in request is past acquired records."),
+    ],
+)
+def test_messages_for_records_that_a_member_does_not_have(first: int, last: int, message: str) -> None:
+    delivery = Delivery(0)
+    acquire(delivery, "a", log_from(0, 10), limits(deadline_ms=100))
+    delivery.expire(100, LIMIT)
+    with pytest.raises(KafkaError, match=message):
+        delivery.acknowledge("a", [Acknowledgement(first, last, ACCEPT)], LIMIT, 0)
+
+
 def test_deleted_records() -> None:
     delivery = Delivery(0)
     acquire(delivery, "a", log_from(0, 10), limits())

@@ -193,7 +193,7 @@ def test_limits_for_groups() -> None:
             for value in (low, high):
                 topic.group(**{name: str(value)})
             for value in (low - 1, high + 1):
-                with pytest.raises(AssertionError, match="is not valid; expected"):
+                with pytest.raises(AssertionError, match="must be in the range"):
                     topic.group(**{name: str(value)})
         topic.close()
 
