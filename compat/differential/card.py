@@ -13,6 +13,7 @@ from typing import Any
 from compat.differential.comparing import Difference, describe, what
 from compat.differential.known import KNOWN, Known, Place, explanation
 from compat.differential.run import Step
+from compat.differential.texts import TextCard
 
 VERDICTS = ("equal", "explained", "unexplained")
 _LINES_A_CASE = 12
@@ -24,6 +25,7 @@ class Card:
 
     def __init__(self, known: Sequence[Known] = KNOWN) -> None:
         self.cases = 0
+        self.texts = TextCard(known)
         self._known = known
         self._used: set[Place] = set()
         self._cells: dict[tuple[str, int], dict[str, int]] = defaultdict(lambda: dict.fromkeys(VERDICTS, 0))
@@ -70,7 +72,8 @@ class Card:
 
     def unused(self) -> list[Place]:
         """The places of known differences that were not met."""
-        return [place for entry in self._known for place in entry.places if place not in self._used]
+        used = self._used | self.texts.used
+        return [place for entry in self._known for place in (*entry.places, *entry.texts) if place not in used]
 
     def summary(self) -> str:
         """One line."""
@@ -93,4 +96,5 @@ class Card:
             "api_versions": rows,
             "by_case": self._by_case,
             "differing": {api: dict(kinds.most_common(_KINDS_AN_API)) for api, kinds in sorted(self._kinds.items())},
+            "texts": self.texts.as_json(),
         }

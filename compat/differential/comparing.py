@@ -63,7 +63,7 @@ def compare(case: str, left: Sequence[Step], right: Sequence[Step]) -> list[Diff
         assert step is not None
         where = (case, i, step.api, step.version, step.note)
         if a is None or b is None or a[:3] != b[:3]:
-            found.append(Difference(*where, "", (a and [*a]) or ABSENT, (b and [*b]) or ABSENT))
+            found.append(Difference(*where, "", (a and [*a[:4]]) or ABSENT, (b and [*b[:4]]) or ABSENT))
             break
         found += [Difference(*where, *difference) for difference in walk("", a.outcome, b.outcome)]
     return found

@@ -7,13 +7,12 @@ entry any more: remove it then.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import cache
 from typing import NamedTuple
 
-from compat.differential.cases.list_offsets import AGES
 from compat.differential.comparing import Difference, place
-from compat.differential.run import SILENT, TIMESTAMP
+from compat.differential.run import SILENT
 from klamm.proxy.comparing import ABSENT
 from klamm.proxy.normal import ZERO_ID
 
@@ -22,20 +21,13 @@ Patterns = str | tuple[str, ...]
 is the other fields."""
 
 
-class Rule(NamedTuple):
-    """A value of klamm that depends on the request."""
-
-    text: str
-    holds: Callable[[Difference], bool]
-
-
 class Place(NamedTuple):
     """The steps in which a difference appears, its field (`[]` is any index), and the values of both servers."""
 
     case: Patterns
     note: Patterns
     path: Patterns
-    klamm: Patterns | Rule
+    klamm: Patterns
     kafka: Patterns
 
     def holds(self, found: Difference) -> bool:
@@ -44,7 +36,7 @@ class Place(NamedTuple):
             and _matches(self.note, found.note)
             and (_matches(self.path, place(found)) or _matches(self.path, found.path))
             and _matches(self.kafka, found.right)
-            and (self.klamm.holds(found) if isinstance(self.klamm, Rule) else _matches(self.klamm, found.left))
+            and _matches(self.klamm, found.left)
         )
 
 
@@ -63,36 +55,30 @@ def _expression(pattern: str) -> re.Pattern[str]:
     return re.compile(re.escape(pattern).replace(r"\*", anything).replace(r"\.\.\.", ".*"), re.DOTALL)
 
 
-def at(case: Patterns, note: Patterns, *fields: tuple[Patterns, Patterns | Rule, Patterns]) -> tuple[Place, ...]:
+def at(case: Patterns, note: Patterns, *fields: tuple[Patterns, Patterns, Patterns]) -> tuple[Place, ...]:
     """The places of the same steps. A field is its path, klamm's value, and Kafka's value."""
     return tuple(Place(case, note, *field) for field in fields)
 
 
 class Known(NamedTuple):
-    """An intended difference, its reason and its places. `test`: its test, if no case can show it."""
+    """An intended difference, its reason and its places. `test`: its test, if no case can show it.
+
+    `texts`: the places where both servers send an error message, with other words.
+    `is_lenient`: it exists only with `klamm.lenient`. `hides`: for the others, whether it can hide a bug of a user.
+    """
 
     number: int
     title: str
     reason: str
     places: tuple[Place, ...] = ()
     test: str = ""
-
-
-def _is_of_first_record(found: Difference) -> bool:
-    """Whether klamm's value is that of the first record at or after both the log start and the requested time."""
-    start, wanted_ms = map(int, re.findall("-?[0-9]+", found.note))
-    times = [TIMESTAMP + age + second for age in AGES for second in (0, 1)]
-    first = next(((offset, ms) for offset, ms in enumerate(times) if offset >= start and ms >= wanted_ms), None)
-    return first is not None and found.left == first[found.path.endswith("timestamp")]
+    texts: tuple[Place, ...] = ()
+    is_lenient: bool = False
+    hides: str = ""
 
 
 def _snapshot_error(partition: int, code: int) -> str:
     return f"{{'name': '*', 'partitions': [{{'index': {partition}, 'errorCode': {code}, ...}}]}}"
-
-
-def _tasks_again(case: str, note: Patterns, partitions: list[int]) -> tuple[Place, ...]:
-    active = (".activeTasks", str([{"subtopologyId": "0", "partitions": partitions}]), "None")
-    return at(f"streams_groups.{case}", note, active, ((".standbyTasks", ".warmupTasks"), "[]", "None"))
 
 
 def _other_topic(note: Patterns, state: str) -> tuple[Place, ...]:
@@ -103,11 +89,7 @@ def _other_topic(note: Patterns, state: str) -> tuple[Place, ...]:
 
 _ON_CONTROLLER = "controller_listener.quotas_and_features"
 _REPEATED = "{'errorCode': 42, 'errorMessage': '<text>', 'resourceType': 2, 'resourceName': '*'}"
-_NEW_PARTITION = tuple(
-    f"{{'errorCode': 0, 'partitionIndex': 0, 'leaderId': '<node>', {epoch}'replicaNodes': ['<node>'], "
-    f"'isrNodes': ['<node>']{offline}}}"
-    for epoch, offline in (("", ""), ("", ", 'offlineReplicas': []"), ("'leaderEpoch': 0, ", ", 'offlineReplicas': []"))
-)
+_BOTH_FAIL = "No: the request fails on both servers."
 _LOGGER = "'readOnly': False, 'configSource': 6, 'isSensitive': False, ...}"
 _LOGGERS = (
     (".results[].configs.*", "{'name': 'klamm*', 'value': 'INFO', " + _LOGGER, ABSENT),
@@ -125,9 +107,10 @@ KNOWN: Sequence[Known] = (
         2,
         "A fetch never ends in the middle of a batch",
         "Kafka cuts its response at max_bytes, so the last batch can be incomplete, and clients must ignore that "
-        "part. klamm ends with the last complete batch that fits. Both send the first batch completely, whatever "
-        "its size.",
-        (Place(("fetch.*", "random_requests.Fetch"), "*", ".responses[].partitions[].records.cut", "False", "True"),),
+        "part. klamm ends with the last complete batch that fits. Both send the first batch completely, whatever its "
+        "size.",
+        test="tests/server/test_lenient.py",
+        is_lenient=True,
     ),
     Known(
         3,
@@ -145,6 +128,7 @@ KNOWN: Sequence[Known] = (
                 SILENT,
             ),
         ),
+        hides=_BOTH_FAIL,
     ),
     Known(
         4,
@@ -155,6 +139,7 @@ KNOWN: Sequence[Known] = (
             "resource twice",
             ("", f"{{'throttleTimeMs': 0, 'responses': [{_REPEATED}, {_REPEATED}]}}", SILENT),
         ),
+        hides=_BOTH_FAIL,
     ),
     Known(
         5,
@@ -167,6 +152,7 @@ KNOWN: Sequence[Known] = (
             (".responses[].errorCode", "42", "-1"),
             (".responses[].errorMessage", "<text>", "None"),
         ),
+        hides=_BOTH_FAIL,
     ),
     Known(
         6,
@@ -183,6 +169,7 @@ KNOWN: Sequence[Known] = (
             (".clusterId", "<cluster 1>", "None"),
             (".controllerId", "<node>", "-1"),
         ),
+        hides="No: client libraries do not send such a request, and klamm reports an error too.",
     ),
     Known(
         7,
@@ -195,6 +182,7 @@ KNOWN: Sequence[Known] = (
             (".responses[].partitionResponses[].errorCode", "76", "-1"),
             (".responses[].partitionResponses[].logStartOffset", "0", "-1"),
         ),
+        hides=_BOTH_FAIL,
     ),
     Known(
         10,
@@ -207,6 +195,7 @@ KNOWN: Sequence[Known] = (
             (".topics[].errorCode", "17", "-1"),
             (".topics[].topicAuthorizedOperations", "3576", "-2147483648"),
         ),
+        hides=_BOTH_FAIL,
     ),
     Known(
         11,
@@ -225,21 +214,18 @@ KNOWN: Sequence[Known] = (
                 ABSENT,
             ),
         ),
+        hides="No: client libraries fetch by name if they have no topic id, and klamm reports an error too.",
     ),
     Known(
         12,
-        "Automatic creation of topics by a Metadata request",
-        "Kafka returns UNKNOWN_TOPIC_OR_PARTITION for the request that triggers the creation, and the client "
-        "repeats it. klamm waits for the controller for up to 100 ms, so the first response usually contains the "
-        "topic and a new producer need not repeat the request. After the deletion of a topic it responds like "
-        "Kafka.",
-        at(
-            "metadata.auto_creation",
-            "not there yet",
-            (".topics[].errorCode", "0", "3"),
-            (".topics[].topicId", "<id of *>", ZERO_ID),
-            (".topics[].partitions.*", _NEW_PARTITION, ABSENT),
-        ),
+        "The first request for a new topic, a coordinator or a producer id",
+        "Kafka returns UNKNOWN_TOPIC_OR_PARTITION for the Metadata request that creates a topic, "
+        "COORDINATOR_NOT_AVAILABLE for the FindCoordinator request that creates an internal one, and "
+        "COORDINATOR_LOAD_IN_PROGRESS for the first InitProducerId request of a broker. The client repeats them. "
+        "klamm waits for the controller for up to 100 ms, so the first request usually succeeds. After the deletion "
+        "of a topic it responds like Kafka.",
+        test="tests/server/test_lenient.py",
+        is_lenient=True,
     ),
     Known(
         13,
@@ -249,6 +235,7 @@ KNOWN: Sequence[Known] = (
             *at("configs.broker_loggers", "all loggers", *_LOGGERS),
             *at("random_requests.DescribeConfigs", "*'resourceType': 8*", *_LOGGERS),
         ),
+        hides="Only in a program that names one of klamm's own loggers.",
     ),
     Known(
         14,
@@ -256,13 +243,8 @@ KNOWN: Sequence[Known] = (
         "Kafka searches only the first segment whose highest timestamp is high enough. If all its records of that "
         "time are below the log start or removed by compaction, Kafka returns no offset, and a consumer with that "
         "start time begins at the end. klamm continues with the next segment and returns the first existing record.",
-        at(
-            "list_offsets.over_segments",
-            "from *, timestamp *",
-            (".topics[].partitions[].offset", Rule("that of the first such record", _is_of_first_record), "-1"),
-            (".topics[].partitions[].timestamp", Rule("that of the first such record", _is_of_first_record), "-1"),
-            (".topics[].partitions[].leaderEpoch", "0", "-1"),
-        ),
+        test="tests/server/test_lenient.py",
+        is_lenient=True,
     ),
     Known(
         16,
@@ -275,6 +257,8 @@ KNOWN: Sequence[Known] = (
             (".entries[].errorCode", "0", "42"),
             (".entries[].errorMessage", "None", "<text>"),
         ),
+        hides="It can hide a misspelt host name. Whether a name resolves depends on the controller's machine, so a "
+        "test with Kafka on another machine cannot show it either. Addresses are checked as in Kafka.",
     ),
     Known(
         17,
@@ -295,6 +279,7 @@ KNOWN: Sequence[Known] = (
             *at("quorum.snapshots", "another topic, *", (".topics.*", _snapshot_error(0, 3), ABSENT)),
             *at("quorum.snapshots", "partition 1, *", (".topics.*", _snapshot_error(1, 3), ABSENT)),
         ),
+        hides=_BOTH_FAIL,
     ),
     Known(
         19,
@@ -303,6 +288,7 @@ KNOWN: Sequence[Known] = (
         " become unreachable alone, and after a kill it can register again at once. A second broker with its id "
         "gets the other errors of its registration; Kafka returns DUPLICATE_BROKER_REGISTRATION first.",
         at("controllers.register_brokers", "the id of a broker that lives", (".errorCode", "119", "101")),
+        hides=_BOTH_FAIL,
     ),
     Known(
         20,
@@ -319,6 +305,7 @@ KNOWN: Sequence[Known] = (
             ),
             *at("controller_listener.settings", "an unknown kind", (".responses[].errorCode", "42", "35")),
         ),
+        hides="No: klamm refuses more than Kafka.",
     ),
     Known(
         21,
@@ -346,6 +333,8 @@ KNOWN: Sequence[Known] = (
                 ),
             ),
         ),
+        hides="Only in a program that writes this request itself: Kafka's admin client refuses to send it to a "
+        "controller.",
     ),
     Known(
         22,
@@ -357,6 +346,7 @@ KNOWN: Sequence[Known] = (
             "*'partitionIndex': 2147483647*",
             (".nextCursor", "None", "{'topicName': '*', 'partitionIndex': -2147483648}"),
         ),
+        hides="No: clients repeat the cursor of the last response, which is never that large.",
     ),
     Known(
         25,
@@ -365,6 +355,8 @@ KNOWN: Sequence[Known] = (
         "resolve; if there are only entries for other listeners, clients get no address at all. klamm gives each client"
         " the address that it has connected to. The compared servers listen on 127.0.0.1, where both are the same.",
         test="tests/server/network/test_reached_address.py",
+        hides="Not in a client program. It can hide that a configuration meant for Kafka lacks `advertised.listeners`; "
+        "with that setting both servers give the same addresses.",
     ),
     Known(
         30,
@@ -380,12 +372,14 @@ KNOWN: Sequence[Known] = (
                 SILENT,
             ),
         ),
+        hides="No: brokers and the admin client name each partition once.",
     ),
     Known(
         31,
         "WriteTxnMarkers with a negative epoch",
         "Kafka's request handler fails: UNKNOWN_SERVER_ERROR. klamm returns INVALID_PRODUCER_EPOCH.",
         at("markers.places", "epoch -1", (".markers[].topics[].partitions[].errorCode", "47", "-1")),
+        hides=_BOTH_FAIL,
     ),
     Known(
         32,
@@ -398,21 +392,7 @@ KNOWN: Sequence[Known] = (
             (".responses[].partitions[].lastStableOffset", "3", "2"),
             (".topics[].partitions[].offset", "3", "2"),
         ),
-    ),
-    Known(
-        33,
-        "Share groups: what is wrong with a request",
-        "For most invalid ShareFetch and ShareAcknowledge requests, Kafka returns an error code without a message. "
-        "klamm adds one that names the cause.",
-        at(
-            ("share_*", "random_requests.ShareFetch", "random_requests.ShareAcknowledge"),
-            "*",
-            (
-                (".errorMessage", "*.partitions[].errorMessage", "*.partitions[].acknowledgeErrorMessage"),
-                "<text>",
-                "None",
-            ),
-        ),
+        hides="No: no consumer can read below the log start, so both values give it the same records.",
     ),
     Known(
         34,
@@ -424,19 +404,15 @@ KNOWN: Sequence[Known] = (
             (".errorCode", "130", "-1"),
             (".errorMessage", "<text>", "None"),
         ),
+        hides=_BOTH_FAIL,
     ),
     Known(
         35,
         "Streams groups: a response with tasks is lost",
         "Kafka sends new tasks only once. If that response does not arrive, nobody processes them until the next "
         "assignment. klamm sends a member its tasks again when the request names others.",
-        (
-            *_tasks_again("slow_members", "a still has them", [0, 1]),
-            *_tasks_again("slow_members", "a repeats the last epoch", [0, 2]),
-            *_tasks_again("lost_responses", "b repeats its epoch", [2, 3]),
-            *_tasks_again("lost_responses", ("b repeats its tasks", "b repeats the last epoch"), [0, 1, 2, 3]),
-            *_tasks_again("wrong_heartbeats", "tasks of others", [0, 1]),
-        ),
+        test="tests/coordinators/streams/test_streams_groups.py",
+        is_lenient=True,
     ),
     Known(
         36,
@@ -449,6 +425,7 @@ KNOWN: Sequence[Known] = (
             *_other_topic("summary", "'stateEpoch': 1, 'leaderEpoch': 0, 'startOffset': 5"),
             *_other_topic(("write", "delete"), ""),
         ),
+        hides="No: only brokers send these requests, always with partitions.",
     ),
     Known(
         37,
@@ -463,13 +440,14 @@ KNOWN: Sequence[Known] = (
             (".results[1].errorCode", "0", "-1"),
             (".results[1].errorMessage", "", "None"),
         ),
+        hides="No: the invalid rule fails on both servers, and Kafka's admin client refuses to send it.",
     ),
     Known(
         38,
-        "Messages of refused requests",
-        "If a client lacks a permission, Kafka sends an error message for some APIs, and null or an empty text for "
-        "others. klamm always sends the message.",
-        at("rights.*", "*", ("*.errorMessage", "<text>", ("None", ""))),
+        "A change of loggers without permission",
+        "Kafka sends no error message for it. klamm sends the same message as for other settings of a broker.",
+        at("rights.*", "*", (".responses[5].errorMessage", "<text>", "None")),
+        hides=_BOTH_FAIL,
     ),
     Known(
         39,
@@ -485,20 +463,23 @@ KNOWN: Sequence[Known] = (
                 "'removingReplicas': []}]}",
             ),
         ),
+        hides="No: the request fails on both servers, and klamm reveals less.",
     ),
     Known(
         40,
         "AlterShareGroupOffsets: ids of refused topics",
         "Kafka returns the id of a topic that the client may not read. klamm returns only the requested name.",
         at("rights.*", "*", (".responses[].topicId", ZERO_ID, "<id of *>")),
+        hides="No: the request fails on both servers, and klamm reveals less.",
     ),
     Known(
         41,
         "Fetches over a quota",
-        "For a client that exceeds `consumer_byte_rate`, Kafka reads the records, but sends an empty response. A batch "
-        "that is larger than the quota of ten seconds never arrives. klamm sends the records, and the client waits "
+        "For a client that exceeds `consumer_byte_rate`, Kafka reads the records, but sends none. A batch that is "
+        "larger than the quota of ten seconds never arrives. klamm sends the records, and the client waits "
         "afterwards.",
-        test="tests/server/quotas/test_quotas_of_a_node.py",
+        test="tests/server/test_lenient.py",
+        is_lenient=True,
     ),
     Known(
         42,
@@ -506,6 +487,7 @@ KNOWN: Sequence[Known] = (
         "In klamm a regular expression can have 100,000 elements with its repetitions written out, and 200 nested "
         "groups. Larger ones get INVALID_REGULAR_EXPRESSION. Kafka has no limit but its memory and stack.",
         test="tests/coordinators/consumer/test_patterns.py",
+        hides="No: klamm refuses more than Kafka.",
     ),
     Known(
         43,
@@ -513,6 +495,7 @@ KNOWN: Sequence[Known] = (
         "Kafka omits the copies of all records of a compressed batch that exceeds the limit of the dead-letter topic "
         "after decompression. klamm copies each record that fits the topic, unless the batch also exceeds 16 MB.",
         test="tests/server/shares/test_dead_letters.py",
+        is_lenient=True,
     ),
     Known(
         44,
@@ -520,12 +503,78 @@ KNOWN: Sequence[Known] = (
         "klamm begins with the partition that has waited longest, Kafka rotates by the epoch of the session. After "
         "DeleteRecords Kafka delivers the deleted part of a batch; klamm delivers no record below the log start.",
         test="tests/server/shares/test_share_reads.py",
+        hides="Kafka does not promise an order of partitions. A test that deletes a part of a batch, and expects that "
+        "a share consumer does not get these records, can pass on klamm alone.",
     ),
     Known(
         45,
         "Two assignors that equally many members prefer",
         "Kafka then raises the epoch of a consumer group with every heartbeat. klamm keeps it.",
         test="tests/coordinators/consumer/test_consumer_groups.py",
+        hides="No: members get the same partitions, only their epochs differ.",
+    ),
+    Known(
+        46,
+        "Error messages with the state of Kafka's process",
+        "For some requests without permission on the cluster, Kafka's message is a dump of its request object, with "
+        "connection ids and hash codes. For two invalid settings it is that of a Java exception. klamm sends a "
+        "sentence that names the cause.",
+        hides="Only in a test that compares these messages; the error codes are equal.",
+        texts=(
+            Place("rights.*", "*", "*.errorMessage", "Cluster authorization failed.", "Request Request(*"),
+            *at(
+                "wrong_settings.of_brokers",
+                "*",
+                ("*", "*Log cleaner threads should be at least 1*", "/ by zero"),
+                ("*", "*expected pairs of the form host:count", "Error parsing configuration property *: begin 0, *"),
+            ),
+        ),
+    ),
+    Known(
+        47,
+        "Names of Java classes in settings of brokers",
+        "Kafka refuses a class that it cannot load. klamm loads no classes: it accepts the name and logs that it has "
+        "no effect, or refuses it if it asks for protection.",
+        at(
+            "wrong_settings.of_brokers",
+            "*metric.reporters*",
+            (".responses[].errorCode", "0", "42"),
+            (".responses[].errorMessage", "None", "<text>"),
+        ),
+        hides="It can hide a misspelt class name. Which classes exist depends on the installation of Kafka.",
+        texts=at(
+            "wrong_settings.of_brokers",
+            "*.class'*",
+            (
+                "*",
+                "Cannot update these configs at default cluster level*",
+                "Invalid value *: Class * could not be found.",
+            ),
+        ),
+    ),
+    Known(
+        48,
+        "A minimum compaction lag above the maximum, for brokers",
+        "Kafka accepts such a change while it runs, although it does not start with these values. klamm refuses it.",
+        at(
+            "wrong_settings.of_brokers_together",
+            "*log.cleaner.min.compaction.lag.ms*",
+            (".responses[].errorCode", "42", "0"),
+            (".responses[].errorMessage", "<text>", "None"),
+        ),
+        hides="No: klamm refuses more than Kafka.",
+    ),
+    Known(
+        49,
+        "Several invalid settings in one request",
+        "The message names one of them. Kafka and klamm check them in different orders.",
+        hides="Only in a test that compares this message; the error codes are equal.",
+        texts=(
+            *at("wrong_settings.of_topics", "*'segment.bytes': '1', *", ("*", "Invalid value *", "Invalid value 1 *")),
+            *at(
+                "random_requests.IncrementalAlterConfigs", "*", ("*", "Can't APPEND to key *", "Can't APPEND to key *")
+            ),
+        ),
     ),
 )
 

@@ -32,7 +32,7 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.record_encoding import Record
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import uuid_text
-from klamm.proxy.normal import Json, Names, normal_form
+from klamm.proxy.normal import Json, Names, normal_form, texts_in
 from klamm.testing.wire import WireClient
 
 M = TypeVar("M", bound=Message)
@@ -72,6 +72,8 @@ class Step(NamedTuple):
     version: int
     note: str
     outcome: Json
+    texts: Sequence[Sequence[str]] = ()
+    """The path and the words of each error message in `outcome`."""
 
 
 class Skipped(NamedTuple):
@@ -246,7 +248,8 @@ class Run:
         self.client = self.peer("compat")
 
     def record(self, api: str, version: int, note: str, outcome: Json) -> None:
-        self.steps.append(Step(api, version, note, outcome))
+        texts = [(path, self.names.in_text(words)) for path, words in texts_in(outcome)]
+        self.steps.append(Step(api, version, note, outcome, texts))
         if isinstance(outcome, Skipped):
             self.last_skip = outcome.reason
 

@@ -18,6 +18,7 @@ CASES = all_cases()
 def test_case(name: str, compared: Callable[[str], Ran], card: Card) -> None:
     ran = compared(name)
     unexplained = card.add(name, ran.left, ran.differences, ran.cut, ran.skipped)
+    unexplained += card.texts.add(name, ran.left, ran.right)
     assert not ran.broken, f"the case itself is wrong: {ran.broken}"
     if unexplained:
         pytest.fail(failure(name, unexplained), pytrace=False)

@@ -1,7 +1,7 @@
 """`klamm compat run`: the same steps on two servers, and a score card of how far the answers are equal.
 
 Exit status: 0 when every difference is a known one and no client suite lost a test, 1 otherwise, 2 when the run could
-not be made.
+not be made. The words of error messages are counted apart; they decide the status only for klamm.
 """
 
 from __future__ import annotations
@@ -114,7 +114,13 @@ def run(options: argparse.Namespace) -> int:
     if options.html:
         options.html.write_text(html.page(report))
     sys.stdout.write(text.table(report))
-    return 1 if report["unexplained"] or report["broken"] or any(suite["lost"] for suite in report["suites"]) else 0
+    other_texts = _is_ours(report["target"], report["against"]) and report.get("texts", {}).get("unexplained")
+    lost = any(suite["lost"] for suite in report["suites"])
+    return 1 if report["unexplained"] or report["broken"] or other_texts or lost else 0
+
+
+def _is_ours(target: str, against: str) -> bool:
+    return target == "klamm" and against.startswith("kafka")
 
 
 def _chosen(options: argparse.Namespace) -> tuple[dict[str, CaseFunction], list[Suite]]:
@@ -198,8 +204,7 @@ def _cases_report(
     options: argparse.Namespace, wanted: pairs.Wanted, cases: Mapping[str, CaseFunction]
 ) -> dict[str, Any]:
     """The part of the card that has no client suites."""
-    is_ours = wanted.left == "klamm" and wanted.right.startswith("kafka")
-    card = Card(KNOWN if is_ours else ())
+    card = Card(KNOWN if _is_ours(wanted.left, wanted.right) else ())
     errors = Errors()
     broken: dict[str, str] = {}
     report: dict[str, Any] = {}
@@ -250,6 +255,7 @@ def _run_cases(
         _note(f"{number}/{len(cases)} {name}")
         ran = run_case(pair, name, case, plan)
         card.add(name, ran.left, ran.differences, ran.cut, ran.skipped)
+        card.texts.add(name, ran.left, ran.right)
         errors.add(ran.right)
         if ran.broken:
             broken[name] = ran.broken

@@ -7,13 +7,14 @@ with itself) and kfake.json.
 from __future__ import annotations
 
 import json
+import re
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from textwrap import fill, wrap
 from typing import Any, Final
 
-from compat.differential.known import KNOWN, Known, Patterns, Rule, alternatives
+from compat.differential.known import KNOWN, Known, Patterns, alternatives
 from compat.kit import another, html
 from compat.kit.text import SCENARIOS, WIDTH, by_api, not_passed, share, verdict
 from klamm.kproto.release import KAFKA_VERSION
@@ -29,6 +30,10 @@ DIFFERENCES: Final = DOCS / "differences.md"
 ANOTHER: Final = DOCS / "compatibility-kfake.md"
 _CASES: Final = "../compat/differential/cases"
 _MARKS: Final = {"equal": "", "explained": "~", "unexplained": "!"}
+_ONLY_LENIENT: Final = (
+    "Only in the [test profile](running.md#what-the-test-profile-relaxes), where it can hide a bug. With "
+    "`--profile kafka` klamm behaves as Kafka does."
+)
 
 Report = Mapping[str, Any]
 
@@ -63,6 +68,7 @@ def _compatibility(report: Report, itself: Report) -> Iterator[str]:
     yield ""
     yield "    klamm compat run --target kafka --no-suites --json compat/results/kafka-itself.json"
     yield ""
+    yield from _texts(report["texts"])
     yield "## APIs"
     yield ""
     yield from wrap(
@@ -92,6 +98,32 @@ def _compatibility(report: Report, itself: Report) -> Iterator[str]:
             responses = row["equal"] + row["explained"] + row["unexplained"]
             yield f"| {_MARKS[verdict(row)]} {_link(row['case'])} | {responses} | {row['equal']} |"
     yield from _suites(report["suites"])
+
+
+def _texts(texts: Mapping[str, Any]) -> Iterator[str]:
+    yield "## Error messages"
+    yield ""
+    yield from wrap(
+        f"In {texts['responses']} responses both servers sent error messages, {texts['messages']} in all. "
+        f"**{texts['equal']} have the same words** as Kafka's, after ids, ports, times and the order of sets are "
+        f"normalised. Of Kafka's {texts['distinct']} distinct messages, {texts['distinct_equal']} are equal wherever "
+        "they occur. The others:",
+        WIDTH,
+    )
+    yield ""
+    yield "| reason | messages | distinct |"
+    yield "| --- | ---: | ---: |"
+    titles = {entry.number: entry.title for entry in KNOWN}
+    for row in texts["explained"]:
+        title = f"{row['known']}. {titles[row['known']]}"
+        yield f"| [{title}](differences.md#{anchor(title)}) | {row['messages']} | {row['distinct']} |"
+    yield f"| unknown | {texts['unexplained']} | |"
+    yield ""
+
+
+def anchor(heading: str) -> str:
+    """The fragment of a link to a heading."""
+    return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
 
 
 def _suites(suites: Sequence[Mapping[str, Any]]) -> Iterator[str]:
@@ -168,7 +200,8 @@ def differences(report: Report) -> str:
         "[klamm.json](../compat/results/klamm.json); do not edit."
     )
     method = (
-        "Both servers get the same requests, and the responses are compared field by field. All other fields are equal "
+        "Both servers get the same requests, klamm with `--profile kafka`. The responses are compared field by "
+        "field, with the words of error messages. All other fields are equal "
         "in every version of every API that klamm advertises: see [compatibility.md](compatibility.md). A difference "
         "counts as known only if both values are as in its table. `*` and `...` stand for names and other fields, `[]` "
         "for any index, and `<text>` for any message."
@@ -178,29 +211,32 @@ def differences(report: Report) -> str:
     for entry in KNOWN:
         reason = fill(entry.reason, WIDTH)
         source = f"Test: [{entry.test}](../{entry.test})" if entry.test else f"Cases: {_cases(entry, report)}"
-        parts.append(f"\n## {entry.number}. {entry.title}\n\n{reason}\n\n{_values(entry)}{source}\n")
+        risk = fill(_ONLY_LENIENT if entry.is_lenient else f"Can it hide a bug? {entry.hides}", WIDTH)
+        parts.append(f"\n## {entry.number}. {entry.title}\n\n{reason}\n\n{risk}\n\n{_values(entry)}{source}\n")
     return "".join(parts)
 
 
 def _values(entry: Known) -> str:
     """A table of the fields that differ, with both values."""
     rows = [
-        " | ".join(map(_cell, (one.note, one.path or "the response", one.klamm, one.kafka))) for one in entry.places
+        " | ".join(map(_cell, (one.note, one.path or "the response", one.klamm, one.kafka)))
+        for one in (*entry.places, *entry.texts)
     ]
     lines = ["step | field | klamm | Kafka", "--- | --- | --- | ---", *dict.fromkeys(rows)]
     return "".join(f"| {line} |\n" for line in lines) + "\n" if rows else ""
 
 
-def _cell(value: Patterns | Rule) -> str:
-    if isinstance(value, Rule):
-        return value.text
+def _cell(value: Patterns) -> str:
     return " or ".join(f"`{one}`" if one else "empty" for one in alternatives(value))
 
 
 def _cases(entry: Known, report: Report) -> str:
     met = [row["case"] for row in report["by_case"] if entry.number in row["known"]]
     return ", ".join(
-        map(_link, dict.fromkeys(met or [case for one in entry.places for case in alternatives(one.case)]))
+        map(
+            _link,
+            dict.fromkeys(met or [case for one in (*entry.places, *entry.texts) for case in alternatives(one.case)]),
+        )
     )
 
 

@@ -24,7 +24,7 @@ def test_page_is_up_to_date(path: Path) -> None:
 
 def test_no_difference_is_unexplained() -> None:
     assert [row["case"] for row in REPORT["by_case"] if row["unexplained"]] == []
-    assert REPORT["unexplained"] == 0
+    assert (REPORT["unexplained"], REPORT["texts"]["unexplained"]) == (0, 0)
     assert REPORT["answers"] == REPORT["equal"] + REPORT["explained"]
 
 
@@ -53,7 +53,10 @@ def test_known_differences_are_numbered_and_met() -> None:
     numbers = [entry.number for entry in KNOWN]
     assert numbers == sorted(set(numbers))
     met = {number for row in REPORT["by_case"] for number in row["known"]}
+    met |= {row["known"] for row in REPORT["texts"]["explained"]}
     # The response to a random request can depend on the order of threads before it.
-    certain = {e.number for e in KNOWN if not all(str(place.case).startswith("random_requests.") for place in e.places)}
+    certain = {
+        e.number for e in KNOWN if not all(str(one.case).startswith("random_requests.") for one in e.places + e.texts)
+    }
     assert certain <= met
-    assert all(entry.places or (pages.DOCS.parent / entry.test).is_file() for entry in KNOWN)
+    assert all(entry.places or entry.texts or (pages.DOCS.parent / entry.test).is_file() for entry in KNOWN)

@@ -51,10 +51,23 @@ def _lines(report: Mapping[str, Any]) -> Iterator[str]:
     yield from _skip_lines(report)
     yield from _difference_lines(report)
     yield from _random_lines(report)
+    yield from _text_lines(report.get("texts"))
     if report.get("left_out", 0) > 0:
         yield f"{report['left_out']} cases did not run"
     yield f"cases {report['cases']}, responses {report['answers']}: {report['equal']} equal ({share(report)}), " \
           f"{report['explained']} explained, {report['unexplained']} unexplained"  # fmt: skip
+
+
+def _text_lines(texts: Mapping[str, Any] | None) -> Iterator[str]:
+    if not texts or not texts["messages"]:
+        return
+    for case, lines in texts["differences"].items():
+        yield f"{case}: error messages differ"
+        yield from (f"  {line}" for line in lines)
+        yield ""
+    explained = sum(row["messages"] for row in texts["explained"])
+    yield f"error messages {texts['messages']}: {texts['equal']} equal, {explained} explained, " \
+          f"{texts['unexplained']} with other words"  # fmt: skip
 
 
 def by_api(report: Mapping[str, Any]) -> dict[str, dict[int, Mapping[str, Any]]]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import base64
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Any
 
@@ -100,15 +100,8 @@ UNORDERED = {
 _IDENTITY = ("name", "topic", "topicName", "topicId", "groupId", "key", "apiKey", "resourceType", "resourceName",
              "partitionIndex", "partition", "index", "nodeId", "memberId", "producerId", "transactionalId")  # fmt: skip
 
-TEXTS = {
-    "errorMessage",
-    "acknowledgeErrorMessage",
-    "message",
-    "batchIndexErrorMessage",
-    "documentation",
-    "statusMessage",
-}
-"""Messages for people: only null, empty or present matters."""
+TEXTS = {"errorMessage", "acknowledgeErrorMessage", "message", "batchIndexErrorMessage", "statusMessage"}
+"""Messages for people. The normal form has only null, empty or `Text`; `texts_in` returns their words."""
 
 NODE_SETTINGS = (
     "listeners", "advertised.listeners", "log.dir", "log.dirs", "metadata.log.dir", "controller.quorum.voters",
@@ -144,6 +137,24 @@ _OF_THE_SERVER = re.compile(r"__.*|[0-9]*")
 _NAMED = ("name", "topic", "topicName", "resourceName", "groupId")
 _OF_A_CASE = re.compile(r"(?:kit-[0-9a-f-]+-)?[a-z_]+\.[A-Za-z_0-9.]+\.[a-z]+[0-9]+")
 _MEMBER = re.compile(r"(.*)-[A-Za-z0-9]{8}-[A-Za-z0-9]{4}-[A-Za-z0-9]{4}-[A-Za-z0-9]{4}-[A-Za-z0-9]{12}")
+
+
+_ID_IN_TEXT = re.compile(r'(directoryId=|the cluster id ")[A-Za-z0-9_-]{22}')
+_TIMES_IN_TEXT = re.compile(r"within \[(-?[0-9]{1,19}), (-?[0-9]{1,19})\]")
+"""The allowed timestamps: only the length of the range does not depend on the broker's clock."""
+_NUMBER_IN_TEXT = re.compile(r"(?i)((?:producer ?(?:id)?|pid)[ =:]+)?\b([0-9]+)\b")
+
+
+class Text(str):
+    """A message in a normal form. It equals every other message; `words` is what the broker has sent."""
+
+    words: str
+
+    @classmethod
+    def of(cls, words: str) -> Text:
+        text = cls("<text>")
+        text.words = words
+        return text
 
 
 class Names:
@@ -191,12 +202,41 @@ class Names:
         """Name a value before its first appearance."""
         self._named[kind, value] = f"<{kind} {name}>"
 
+    def in_text(self, words: str) -> str:
+        """A message with variables for the ids, ports, directories and times of this broker."""
+
+        def number(found: re.Match[str]) -> str:
+            value = int(found[2][:20])
+            if found[1]:
+                return found[1] + self._named.get(("producer", value), found[2])
+            variable = self.time(value) if value not in (self.port, self.controller_port) else _port(value, self)
+            return variable if isinstance(variable, str) else found[2]
+
+        for (_, value), variable in self._named.items():
+            if isinstance(value, str) and value != ZERO_ID:
+                words = words.replace(value, variable)
+        words = _ID_IN_TEXT.sub(r"\1<id>", words)
+        words = _TIMES_IN_TEXT.sub(lambda found: f"within <{(int(found[2]) - int(found[1])) % (1 << 64)} ms>", words)
+        return _NUMBER_IN_TEXT.sub(number, words.replace(self.data_dir, "<data dir>") if self.data_dir else words)
+
 
 def normal_form(message: Message, version: int, names: Names) -> Json:
     """A message as JSON, with variables for the values of one broker."""
     schema = message.__schema__
     api = schema.name.removesuffix("Response")  # requests have no lists without an order
     return _value(api, "", to_json(message, version, schema.is_flexible(version)), names)
+
+
+def texts_in(form: Json, path: str = "") -> Iterator[tuple[str, str]]:
+    """The path and the words of each message in a normal form."""
+    if isinstance(form, Text):
+        yield path, form.words
+    elif isinstance(form, dict):
+        for key, value in form.items():
+            yield from texts_in(value, f"{path}.{key}")
+    elif isinstance(form, list | tuple):
+        for index, value in enumerate(form):
+            yield from texts_in(value, f"{path}[{index}]")
 
 
 def _value(api: str, field: str, value: Json, names: Names) -> Json:
@@ -213,7 +253,9 @@ def _value(api: str, field: str, value: Json, names: Names) -> Json:
     if rule is not None:
         return rule(value, names)
     if field in TEXTS:
-        return "<text>" if value else value
+        return value and Text.of(value)
+    if field == "documentation":
+        return value and "<text>"
     if "imestamp" in field or field.endswith("TimeMs"):
         return names.time(value)
     return value

@@ -35,7 +35,8 @@ def test_responses_are_those_of_kafka(part):
         for name in QUICK[part * len(QUICK) // PARTS : (part + 1) * len(QUICK) // PARTS]:
             ran = recording.replay(klamm, name)
             assert (ran.cut, bool(ran.left)) == ("", True), name
-            if unexplained := Card().add(name, ran.left, ran.differences):
+            card = Card()
+            if unexplained := card.add(name, ran.left, ran.differences) + card.texts.add(name, ran.left, ran.right):
                 failures.append(f"{name}: {recording.failure(name, unexplained)}")
     assert not failures, "\n".join(failures)
 
