@@ -12,6 +12,7 @@ import logging
 import os
 import re
 import socket
+from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Final, NamedTuple
@@ -45,6 +46,7 @@ STATE_FILE: Final = "cluster.json"
 _PREFIX: Final = "node-"
 _FORMATTING_FILE: Final = "formatting"
 _HEADER: Final = "# Written by `klamm start --brokers`"
+_chosen_ports: Final = deque[int](maxlen=1000)
 
 
 class ClusterOptions(NamedTuple):
@@ -246,14 +248,17 @@ def _with_ports(options: ClusterOptions, ids: list[tuple[int, bool, bool]]) -> l
 
 
 def free_ports(count: int, host: str = DEFAULT_HOST) -> list[int]:
-    """Different TCP ports that are free now."""
-    probes = []
+    """TCP ports that are free now. The last ones that were returned are left out: their nodes may not listen yet."""
+    probes, ports = [], list[int]()
     try:
-        for _ in range(count):
+        while len(ports) < count:
             probe = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
             probes.append(probe)
             probe.bind((host, 0))
-        return [int(probe.getsockname()[1]) for probe in probes]
+            if (port := int(probe.getsockname()[1])) not in _chosen_ports:
+                ports.append(port)
+        _chosen_ports.extend(ports)
+        return ports
     finally:
         for probe in probes:
             probe.close()

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from klamm.cli import cluster_directories
-from klamm.cli.cluster_directories import ClusterNode, ClusterOptions, cluster_id_of, prepare
+from klamm.cli.cluster_directories import ClusterNode, ClusterOptions, cluster_id_of, free_ports, prepare
 from klamm.cli.main import parser
 from klamm.cli.start_cluster import overrides_of
 from klamm.log.disk import RealDisk
@@ -154,3 +154,8 @@ def test_files_of_the_user_are_not_replaced(tmp_path: Path, name: str) -> None:
     assert {path: path.read_text() for path in tmp_path.rglob("*") if path.is_file()} == {
         tmp_path / name: '{"mine": true}'
     }
+
+
+def test_free_ports_are_not_chosen_twice():
+    ports = [port for _ in range(100) for port in free_ports(8)]
+    assert len(set(ports)) == 800
