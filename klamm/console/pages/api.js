@@ -17,7 +17,8 @@ export const api = (path, parameters = {}) => `/api/${path}${query(parameters)}`
 
 async function checked(response) {
   if (response.ok) return response.status === 204 ? null : response.json();
-  const body = await response.json().catch(() => ({}));
+  const isText = response.headers.get("Content-Type")?.startsWith("text/plain");
+  const body = isText ? { error: await response.text() } : await response.json().catch(() => ({}));
   throw new Error(body.error || body.message || `${response.status} ${response.statusText}`);
 }
 
