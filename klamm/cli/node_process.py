@@ -12,8 +12,6 @@ if TYPE_CHECKING:
     from klamm.cli.cluster_directories import ClusterNode
 
 READY_FILE: Final = "ready.json"
-OVERRIDES_VARIABLE: Final = "KLAMM_NODE_OVERRIDES"
-"""The overrides of a node, as JSON. They can have passwords, and every user of a machine can read command lines."""
 LEAVE: Final = signal.SIGUSR1
 """The signal after which a node hands over its partitions, then removes its ready file."""
 RESTART_DELAY_S: Final = 0.5

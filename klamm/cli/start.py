@@ -7,7 +7,6 @@ import asyncio
 import contextlib
 import errno
 import gc
-import json
 import logging
 import os
 import signal
@@ -15,7 +14,7 @@ import sys
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from klamm.cli.node_process import LEAVE, OVERRIDES_VARIABLE
+from klamm.cli.node_process import LEAVE
 from klamm.cli.optional_services import OptionalServices, add_service_arguments
 from klamm.cli.parent_pipe import OPTION, STANDARD_INPUT, call_when_closed, check_standard_input
 from klamm.cli.ready_file import prepare_ready_file, write_ready
@@ -143,8 +142,8 @@ def run(args: argparse.Namespace) -> int:
             name = "--controllers" if args.controllers else "--restart"
             print(f"klamm: {name} requires --brokers", file=sys.stderr)
             return 1
-        if args.end_with is not None and OVERRIDES_VARIABLE in os.environ:
-            args.override += [f"{name}={text}" for name, text in json.loads(os.environ.pop(OVERRIDES_VARIABLE)).items()]
+        if args.end_with is not None:
+            args.override += _overrides_of_parent()
         if args.secure is not None:
             from klamm.cli.secure.start import preset_of
 
@@ -163,6 +162,14 @@ def run(args: argparse.Namespace) -> int:
     except OSError as error:
         print(f"klamm: {error.strerror or error}{f': {error.filename}' if error.filename else ''}", file=sys.stderr)
         return 1
+
+
+def _overrides_of_parent() -> list[str]:
+    import json
+
+    from klamm.server.config.local_cluster import OVERRIDES_VARIABLE
+
+    return [f"{name}={text}" for name, text in json.loads(os.environ.pop(OVERRIDES_VARIABLE, "{}")).items()]
 
 
 def load_config(

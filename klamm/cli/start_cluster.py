@@ -24,7 +24,6 @@ from klamm.cli.cluster_directories import (
     locked,
     plan_nodes,
 )
-from klamm.cli.node_process import OVERRIDES_VARIABLE
 from klamm.cli.optional_services import ClusterServices
 from klamm.cli.parent_pipe import STANDARD_INPUT, call_when_closed
 from klamm.cli.ready_file import write_ready
@@ -36,12 +35,12 @@ from klamm.seams import SystemEntropy
 from klamm.server.config.addresses import Address
 from klamm.server.config.broker_config import parse_overrides
 from klamm.server.config.environment import cluster_id_from
+from klamm.server.config.local_cluster import OVERRIDES_VARIABLE, LocalNode
 from klamm.server.config.profiles import DEFAULT_HOST, DEFAULT_PORT
 from klamm.server.security import node_secret
 
 if TYPE_CHECKING:
     from klamm.cli.secure.cluster import SecureCluster
-    from klamm.server.config.local_cluster import LocalNode
 
 
 def run_cluster(args: argparse.Namespace, environ: Mapping[str, str], default_directory: str) -> int:

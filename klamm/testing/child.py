@@ -14,6 +14,7 @@ import tempfile
 import time
 from collections.abc import Mapping
 
+from klamm.server.config.local_cluster import OVERRIDES_VARIABLE
 from klamm.testing.runner import ClusterError
 
 _START_TIMEOUT_S = 30.0
@@ -73,8 +74,6 @@ class ChildRunner:
         log = os.path.join(directory, "broker.log")
         command = [sys.executable, "-P", "-m", "klamm", "start", "--port", str(port), "--ready-file", ready]
         command += [f"--data-dir={self._data_dir or os.path.join(directory, 'data')}"]
-        for key, value in self._config.items():
-            command += ["--override", f"{key}={value}"]
         if os.path.exists(ready):
             os.remove(ready)
         watched, self._parent_end = os.pipe()
@@ -86,7 +85,7 @@ class ChildRunner:
                     stdout=output,
                     stderr=output,
                     pass_fds=(watched,),
-                    env=_without_settings(os.environ),
+                    env={**_without_settings(os.environ), OVERRIDES_VARIABLE: json.dumps(self._config)},
                 )
         finally:
             os.close(watched)

@@ -18,6 +18,8 @@ CONTROLLER_ID_FIRST: Final = 101
 CLIENTS: Final = "PLAINTEXT"
 REPLICAS_MAX: Final = 3
 IN_SYNC_MAX: Final = 2
+OVERRIDES_VARIABLE: Final = "KLAMM_NODE_OVERRIDES"
+"""The overrides of a child process, as JSON. They can have passwords, and all users can read its command line."""
 
 RESERVED: Final = (
     "process.roles", "node.id", "broker.id", "listeners", "advertised.listeners", "controller.listener.names",
