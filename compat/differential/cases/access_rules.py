@@ -106,3 +106,17 @@ def odd_rules(run: Run) -> None:
     run.settle()
     _all(peer, "all")
     _clear(peer)
+
+
+@guarded_case
+def ranges_of_addresses(run: Run) -> None:
+    hosts = (
+        "10.0.0.0/8", "10.1.2.3/08", "010.0.0.0/0", "10.0.0.0/33", "10.0.0.0/-1", "10.0.0.0/008", "10.0.0/8",
+        "10.0.0.256/8", "10.0.0.0/", "/", "localhost/8", "10.0.0.0/255.0.0.0", " 10.0.0.0/8", "::/0", "2001:db8::1/32",
+        "[::1]/128", "::1/+64", "::1/129", "::1/-1", "::1/x", "::1/", "zz::1/8", "::ffff:10.0.0.0/104",
+    )  # fmt: skip
+    run.client.ask(CreateAclsRequest, 3, "ranges", creations=[rule("t", host=host) for host in hosts])
+    run.settle()
+    _all(run.client, "all")
+    run.client.ask(DescribeAclsRequest, 3, "an address in a range", **rules_about(None, host_filter="10.0.0.1"))
+    _clear(run.client)
