@@ -12,11 +12,10 @@ import logging
 import os
 import resource
 import socket
+import ssl
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
-
-if TYPE_CHECKING:
-    import ssl
+from contextlib import suppress
+from typing import Any, Final, cast
 
 log = logging.getLogger(__name__)
 
@@ -24,6 +23,9 @@ BACKLOG: Final = 511
 """Connections that the system queues until they are accepted."""
 HANDSHAKE_S: Final = 30.0
 """The time for a client to finish the TLS handshake."""
+_ALERT_S: Final = 1.0
+"""The time for a client to read the alert of a failed handshake."""
+_READS_AFTER_ALERT: Final = 16
 _ACCEPTS_PER_TURN: Final = 64
 """The limit per turn of the event loop, so that new clients do not delay others."""
 _PORT_ATTEMPTS: Final = 20
@@ -118,6 +120,54 @@ def cannot_listen(address: tuple[Any, ...], error: OSError) -> OSError:
     return OSError(error.errno, f"cannot listen on {address[0]}:{address[1]}: {reason}")
 
 
+class _Handshake:
+    """Stands in for the TLS context of one connection, to send the alert that tells a client why it is refused.
+
+    asyncio and uvloop close the socket when a handshake fails, and drop what OpenSSL has written.
+    """
+
+    def __init__(self, context: ssl.SSLContext, accepted: socket.socket) -> None:
+        self._context, self._socket = context, accepted.dup()
+        self._alert = b""
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type[ssl.SSLContext]:  # type: ignore[override]
+        """uvloop checks the type. A subclass would create a context in OpenSSL for each connection."""
+        return ssl.SSLContext
+
+    def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, **options: Any) -> ssl.SSLObject:
+        tls = self._context.wrap_bio(incoming, outgoing, **options)
+
+        def do_handshake() -> None:
+            try:
+                type(tls).do_handshake(tls)
+            except ssl.SSLError as error:
+                # Only OpenSSL's own errors have an alert. After a later check, the output would complete the handshake.
+                if error.errno == ssl.SSL_ERROR_SSL:
+                    self._alert = outgoing.read()
+                raise
+            del tls.do_handshake
+
+        tls.do_handshake = do_handshake  # type: ignore[method-assign]
+        return tls
+
+    async def send_alert(self) -> None:
+        if not self._alert:
+            return
+        loop = asyncio.get_running_loop()
+        with suppress(OSError):  # also the timeout
+            async with asyncio.timeout(_ALERT_S):
+                await loop.sock_sendall(self._socket, self._alert)
+                self._socket.shutdown(socket.SHUT_WR)
+                # Closing with unread data resets the connection, and the client may lose the alert.
+                for _ in range(_READS_AFTER_ALERT):
+                    if not await loop.sock_recv(self._socket, 1 << 16):
+                        break
+
+    def close(self) -> None:
+        self._socket.close()
+
+
 class TcpListening:
     """`klamm.seams.Listening` for bound sockets. `factory` creates a protocol for each connection."""
 
@@ -210,16 +260,25 @@ class TcpListening:
             connecting.add_done_callback(self._connecting.discard)
 
     async def _connect(self, protocol: asyncio.BaseProtocol, accepted: socket.socket) -> None:
+        handshake = None
         try:
-            accepted.setblocking(False)
-            context = None if self._tls is None else self._tls()
-            limit_s = None if context is None else HANDSHAKE_S
-            await self._loop.connect_accepted_socket(
-                lambda: protocol, accepted, ssl=context, ssl_handshake_timeout=limit_s
-            )
-        except (OSError, asyncio.CancelledError) as error:  # TLS errors are OSErrors, too
-            accepted.close()
-            protocol.connection_lost(error if isinstance(error, OSError) else None)
+            try:
+                accepted.setblocking(False)
+                handshake = None if self._tls is None else _Handshake(self._tls(), accepted)
+                await self._loop.connect_accepted_socket(
+                    lambda: protocol,
+                    accepted,
+                    ssl=cast("ssl.SSLContext | None", handshake),
+                    ssl_handshake_timeout=None if handshake is None else HANDSHAKE_S,
+                )
+            except (OSError, asyncio.CancelledError) as error:  # TLS errors are OSErrors, too
+                accepted.close()
+                protocol.connection_lost(error if isinstance(error, OSError) else None)
+                if handshake is not None and isinstance(error, OSError):
+                    await handshake.send_alert()
+        finally:
+            if handshake is not None:
+                handshake.close()
 
     def _wait_for_descriptors(self) -> None:
         self._pause_for(_SHORT)

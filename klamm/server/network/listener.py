@@ -159,7 +159,8 @@ class Listener:
         # After `close`, another listener may have the same name.
         self._quotas.closed("" if self._is_closed else self.name)
         if not connection.is_counted and self._tls is not None:
-            log.info("a connection to listener %s has ended in the TLS handshake: %s", self.name, error)
+            reason = str(error or "") or "it was closed; the client may not trust the certificate"
+            log.info("a connection to listener %s has ended in the TLS handshake: %s", self.name, reason)
         elif error is not None and not isinstance(error, ConnectionError | TimeoutError):
             log.warning("connection from %s lost: %s", connection.client_host, error)
 
