@@ -45,3 +45,11 @@ def decode_text(data: bytes, name: str = "the file") -> str:
         family = encoding.removesuffix("-sig").upper()
         what = f"{name} is not {family} text: byte 0x{data[error.start]:02x} in line {line}"
         raise EncodingError(f"{what}; save it with the encoding UTF-8") from None
+
+
+def decode_leniently(data: bytes) -> str:
+    """Decode a file in which bytes that are not UTF-8 are Latin-1, such as a comment from another editor."""
+    encoding = encoding_of(data)
+    if not encoding.startswith("utf-8"):
+        return data.decode(encoding, "replace")
+    return data.decode(encoding, "surrogateescape").translate({0xDC00 + byte: byte for byte in range(0x80, 0x100)})

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
     import ssl
@@ -12,11 +12,6 @@ if TYPE_CHECKING:
 
 _PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 _PROTOCOL, _MECHANISM, _JAAS = "security.protocol", "sasl.mechanism", "sasl.jaas.config"
-_TLS_DEFAULTS: Final = {
-    "ssl.enabled.protocols": "TLSv1.2,TLSv1.3",
-    "ssl.endpoint.identification.algorithm": "https",
-}
-_TLS_LISTS: Final = ("ssl.enabled.protocols", "ssl.cipher.suites")
 
 
 class Access(NamedTuple):
@@ -50,15 +45,10 @@ def access_from(settings: Mapping[str, str]) -> Access:
     tls = None
     if protocol.upper().endswith("SSL"):
         from klamm.server.security.tls.context import client_context
-        from klamm.server.security.tls.stores import StoreSettings
+        from klamm.server.security.tls.stores import settings_of_client
 
-        tls = client_context(StoreSettings(lambda name: _tls_setting(settings, name)))
+        tls = client_context(settings_of_client(settings))
     return Access(tls, _login(settings) if protocol.upper().startswith("SASL_") else None)
-
-
-def _tls_setting(settings: Mapping[str, str], name: str) -> Any:
-    value = settings.get(name, _TLS_DEFAULTS.get(name, ""))
-    return [part.strip() for part in value.split(",") if part.strip()] if name in _TLS_LISTS else value
 
 
 def _login(settings: Mapping[str, str]) -> Login:
@@ -73,7 +63,7 @@ def _login(settings: Mapping[str, str]) -> Login:
         expected = str(error) if _JAAS in settings else "a login module with the options username and password"
         raise ConfigError(_JAAS, None, expected) from None
     if mechanism == "OAUTHBEARER":
-        from klamm.cli.token_login import TokenLogin
+        from klamm.server.security.sasl.token_login import TokenLogin
 
         return TokenLogin(settings, options)
     is_token = options.get("tokenauth", "").lower() == "true"

@@ -13,6 +13,12 @@ CLASS_NAME: Final = "authorizer.class.name"
 SUPER_USERS: Final = "super.users"
 OPEN_BY_DEFAULT: Final = "allow.everyone.if.no.acl.found"
 STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+ACL_AUTHORIZERS: Final = (
+    STANDARD_AUTHORIZER,
+    "kafka.security.authorizer.AclAuthorizer",
+    "kafka.security.auth.SimpleAclAuthorizer",
+)
+"""Those of the releases with ZooKeeper have the same settings and rules as the standard one."""
 
 
 class AuthorizerSettings(NamedTuple):

@@ -8,18 +8,20 @@ well, it causes a warning (docs/decisions/0002-unknown-settings.md).
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property
 from os.path import abspath
 from types import MappingProxyType
-from typing import Final
+from typing import Final, cast
 
 from klamm.server.config import broker_rules, environment, foreign, profiles
 from klamm.server.config.addresses import Address, parse_address, parse_voters
 from klamm.server.config.client_listener import listeners_for, with_address
-from klamm.server.config.definitions import BROKER, broker_key, definitions, unknown
+from klamm.server.config.definitions import BROKER, definitions, unknown
 from klamm.server.config.keys import REQUIRED, ConfigKey, Required, Value
 from klamm.server.config.layers import HIDDEN_BY, Layers, first_with_unit
+from klamm.server.config.listener_settings import ListenerSettings, ignored_forms, prefixed_key
 from klamm.server.config.listeners import (
     ADVERTISED,
     ANY_HOST,
@@ -30,6 +32,7 @@ from klamm.server.config.listeners import (
 )
 from klamm.server.config.properties import Property
 from klamm.server.config.setting import DEFAULT, DYNAMIC, ENVIRONMENT, OVERRIDE, PROFILE, PROPERTIES, Origin, Setting
+from klamm.server.config.system_properties import not_applied, system_properties
 from klamm.server.config.unserved import refuse_unserved
 from klamm.server.config.values import ConfigError, Paths, parse, split_list
 
@@ -37,6 +40,7 @@ from klamm.server.config.values import ConfigError, Paths, parse, split_list
 Integer = int
 Boolean = bool
 
+_NAME: Final = r"[a-z]+(\.[a-z0-9_-]+)+"
 _DIRECTORY_LISTS: Final = frozenset({"log.dirs", "log.dir", "cordoned.log.dirs"})
 
 
@@ -47,7 +51,11 @@ class BrokerConfig:
     """
 
     def __init__(
-        self, settings: Mapping[str, Setting], warnings: Iterable[str] = (), cluster_id: str | None = None
+        self,
+        settings: Mapping[str, Setting],
+        warnings: Iterable[str] = (),
+        cluster_id: str | None = None,
+        java_properties: Mapping[str, str] = MappingProxyType({}),
     ) -> None:
         """Use `load` instead. Raises ConfigError if settings are missing or contradict each other."""
         self._settings = _with_synonyms(settings)
@@ -58,11 +66,13 @@ class BrokerConfig:
         """(mechanism, user) -> password, for formatting, from the variables of Bitnami's image."""
         self.has_added_listener = False
         """Whether the last of `listeners` is the one for controllers that a single node gets by itself."""
+        self.java_properties = java_properties
+        """The system properties in KAFKA_OPTS."""
         for key in self._keys.values():
             if key.default is REQUIRED and key.name not in self._settings:
                 raise ConfigError(key.name, None, "a value, as there is no default")
         check_listeners(self.listeners, self.roles)
-        self.warnings = (*warnings, *broker_rules.check(self))
+        self.warnings = (*warnings, *broker_rules.check(self), *ignored_forms(self))
         """Sentences to log once."""
 
     @classmethod
@@ -89,8 +99,7 @@ class BrokerConfig:
         loading = _Loading()
         for name, text in profiles.PROFILES[profile].items():
             loading.add(name, text, Origin(PROFILE, f"profile {profile}"))
-        for name, text, line in properties:
-            loading.add(name, text, Origin(PROPERTIES, f"{properties_name} line {line}"))
+        loading.add_file(properties, properties_name)
         for variable in environment.settings_from(environ):
             loading.add(variable.name, variable.value, Origin(ENVIRONMENT, variable.variable))
         for name, text in overrides.items():
@@ -100,16 +109,21 @@ class BrokerConfig:
         loading.complete(host, port)
         if exists is not None:
             loading.keep_split_directories(exists)
-        config = cls(loading.settings, loading.warnings, environment.cluster_id_from(environ))
+        java_properties = system_properties(environ)
+        if (warning := not_applied(java_properties)) is not None:
+            loading.warnings.append(warning)
+        config = cls(loading.settings, loading.warnings, environment.cluster_id_from(environ), java_properties)
         config.scram_users, config.has_added_listener = scram_users, loading.has_added_listener
         return config
+
+    def of_listener(self, name: str) -> ListenerSettings:
+        """The static settings of TLS and SASL for a listener."""
+        return ListenerSettings(self.static, name, self.listeners.security_protocols.get(name.upper(), name.upper()))
 
     def get(self, name: str, listener: str = "") -> Value | None:
         """The value, None if it is not set and has no default. With `listener`, the value for that listener."""
         if listener:
-            own = self._settings.get(f"listener.name.{listener.lower()}.{name}")
-            if own is not None:
-                return own.value
+            return cast("Value | None", self.of_listener(listener).get(name))
         setting = self._settings.get(name)
         if setting is not None and setting.value is not None:
             return setting.value
@@ -182,13 +196,13 @@ class BrokerConfig:
         settings = dict(self._settings)
         for place, layer in (("all brokers", dynamic_default), ("this broker", dynamic_broker)):
             for name, text in layer.items():
-                key, origin = broker_key(name), Origin(DYNAMIC, place)
+                key, origin = prefixed_key(name), Origin(DYNAMIC, place)
                 value = _parse(key, name, text, origin) if key is not None else None
                 settings[name] = Setting(name, text, value, origin)
         for name, hiding in HIDDEN_BY.items():
             if hiding in dynamic_default or hiding in dynamic_broker:
                 settings.pop(name, None)
-        return BrokerConfig(settings, self.warnings, self.cluster_id)
+        return BrokerConfig(settings, self.warnings, self.cluster_id, self.java_properties)
 
     def layers(
         self,
@@ -266,7 +280,7 @@ class _Loading:
         self._given_paths: dict[str, str] = {}
 
     def add(self, name: str, text: str, origin: Origin) -> None:
-        key = broker_key(name)
+        key = prefixed_key(name)
         if name in _DIRECTORY_LISTS and text.strip() not in ("", "*"):
             self._given_paths[name] = text
             # Responses have absolute paths. An empty entry stays empty, as it would become the current directory; it is
@@ -289,6 +303,17 @@ class _Loading:
                 self.add(name, text, Origin(ENVIRONMENT, variable))
         self.warnings += image.warnings
         return image.scram_users
+
+    def add_file(self, properties: Iterable[Property], file_name: str) -> None:
+        secret = ""
+        for name, text, line in properties:
+            key = prefixed_key(name)
+            if secret and key is None and foreign.warning_for(name) is None and not re.fullmatch(_NAME, name):
+                # The error about an unknown name would show a part of the secret.
+                expected = f"a backslash at the end of each line but the last: {file_name} line {line} is no setting"
+                raise ConfigError(secret, None, expected)
+            self.add(name, text, Origin(PROPERTIES, f"{file_name} line {line}"))
+            secret = name if key is not None and key.is_sensitive else ""
 
     def complete(self, host: str | None, port: int | None) -> None:
         """Add the settings of a single-node cluster if there is no other, and apply `host` and `port`."""

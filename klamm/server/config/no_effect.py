@@ -11,7 +11,8 @@ from typing import Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.server.config.definitions import BROKER, Kind, broker_key, definitions
+from klamm.server.config.definitions import BROKER, Kind, definitions
+from klamm.server.config.listener_settings import prefixed_key, security_key
 from klamm.server.config.unserved import refusals
 from klamm.server.config.values import ConfigError, parse
 
@@ -75,7 +76,7 @@ def _sentence(names: Iterable[str], reason: str) -> str:
 
 
 def _is_default(kind: Kind, name: str, text: str) -> bool:
-    key = broker_key(name) if kind == BROKER else definitions(kind).get(name)
+    key = prefixed_key(name) if kind == BROKER else definitions(kind).get(name)
     if key is None:
         return False
     try:
@@ -100,7 +101,11 @@ def warn_of_change(kind: Kind, resource: str, changes: Mapping[str, str | None])
     if kind == BROKER:
         for name in texts:
             effect = effect_of(kind, name)
-            if effect is not None and effect.state == EFFECTIVE and not effect.is_live:
+            if effect is None or effect.state != EFFECTIVE or effect.is_live:
+                continue
+            if security_key(name):
+                log.warning("settings of %s: %s does not apply to listeners that are open", where, name)
+            else:
                 log.warning(
                     "settings of %s: %s has no effect here: set it in the configuration of the node, and restart it",
                     where,

@@ -104,7 +104,7 @@ def _unescape(text: str, line: int) -> str:
     def replace(match: re.Match[str]) -> str:
         if (digits := match[1]) is not None:
             if re.fullmatch(r"[0-9a-fA-F]{4}", digits) is None:
-                raise PropertiesError(line, f"invalid escape \\u{digits}: \\u requires four hexadecimal digits")
+                raise PropertiesError(line, "\\u requires four hexadecimal digits; write \\\\ for a backslash")
             return chr(int(digits, 16))
         return _ESCAPED.get(match[2], match[2])
 

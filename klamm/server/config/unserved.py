@@ -9,22 +9,33 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from klamm.server.config.authorizer_settings import CLASS_NAME, STANDARD_AUTHORIZER, is_open_by_default
+from klamm.server.config.authorizer_settings import ACL_AUTHORIZERS, CLASS_NAME, STANDARD_AUTHORIZER, is_open_by_default
+from klamm.server.config.listener_settings import OAUTHBEARER, SERVER_HANDLER, ListenerSettings
 from klamm.server.config.listeners import PROTECTED
 from klamm.server.config.values import ConfigError
 
 if TYPE_CHECKING:
     from klamm.server.config.setting import Setting
 
-_PRINCIPALS: Final = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"
-_PLUGINS: Final[Mapping[str, str]] = {
-    "create.topic.policy.class.name": "Java classes are not available, and topics would be created unchecked",
-    "alter.config.policy.class.name": "Java classes are not available, and settings would be changed unchecked",
-    "principal.builder.class": "Java classes are not available, and clients would have other names",
-    "ssl.engine.factory.class": "Java classes are not available, and TLS would not have its settings",
+_PACKAGE: Final = "org.apache.kafka.common.security"
+SIGNED_TOKENS: Final = (
+    f"{_PACKAGE}.oauthbearer.OAuthBearerValidatorCallbackHandler",
+    f"{_PACKAGE}.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+)
+_UNSECURED_TOKENS: Final = f"{_PACKAGE}.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler"
+_HANDLERS: Final[Mapping[str, tuple[str, ...]]] = {
+    "PLAIN": (f"{_PACKAGE}.plain.internals.PlainServerCallbackHandler",),
+    "GSSAPI": (f"{_PACKAGE}.authenticator.SaslServerCallbackHandler",),
+    OAUTHBEARER: (*SIGNED_TOKENS, _UNSECURED_TOKENS),
 }
-_ONLY_WITH_PROTECTION: Final = ("principal.builder.class", "ssl.engine.factory.class")
-"""They change nothing for clients without names and without TLS."""
+"""Kafka's own classes that check credentials, by mechanism."""
+_VALIDATORS: Final = (f"{_PACKAGE}.oauthbearer.DefaultJwtValidator", f"{_PACKAGE}.oauthbearer.BrokerJwtValidator")
+_TRUST_MANAGERS: Final = ("PKIX", "SunPKIX", "X509", "X.509", "SunX509", "IbmPKIX", "IbmX509")
+_POLICIES: Final[Mapping[str, str]] = {
+    "create.topic.policy.class.name": "topics would be created unchecked",
+    "alter.config.policy.class.name": "settings would be changed unchecked",
+}
+_NO_CLASSES: Final = "Java classes are not available, and"
 
 
 class UnservedError(ConfigError):
@@ -52,12 +63,17 @@ def refuse_unserved(settings: Mapping[str, Setting]) -> None:
 def refusals(texts: Mapping[str, str]) -> Iterator[Refusal]:
     """The settings of a node that must be refused. `texts`: the unparsed values."""
     authorizer = texts.get(CLASS_NAME, "").strip()
-    is_protected = bool(authorizer) or _has_protected_listener(texts)
-    for name, reason in _PLUGINS.items():
-        value = texts.get(name, "").strip()
-        if value not in ("", _PRINCIPALS) and (is_protected or name not in _ONLY_WITH_PROTECTION):
-            yield Refusal(name, value, reason)
-    if authorizer not in ("", STANDARD_AUTHORIZER) and not is_open_by_default(texts):
+    for name, result in _POLICIES.items():
+        if value := texts.get(name, "").strip():
+            yield Refusal(name, value, f"{_NO_CLASSES} {result}")
+    for listener in _listeners(texts):
+        # The classes of a listener change nothing for clients without names and without TLS.
+        if authorizer or listener.protocol in PROTECTED:
+            for name, available, result in _classes(listener):
+                value = texts.get(name, "").strip()
+                if value and value.lower() not in map(str.lower, available):
+                    yield Refusal(name, value, f"{_NO_CLASSES} {result}")
+    if authorizer not in ("", *ACL_AUTHORIZERS) and not is_open_by_default(texts):
         yield Refusal(CLASS_NAME, authorizer, f"the only available authorizer is {STANDARD_AUTHORIZER}")
     for provider in _entries(texts.get("config.providers", "")):
         for name, value in texts.items():
@@ -66,14 +82,30 @@ def refusals(texts: Mapping[str, str]) -> Iterator[Refusal]:
                 yield Refusal(name, reference, "values of config providers are only available to `klamm start`")
 
 
-def _has_protected_listener(texts: Mapping[str, str]) -> bool:
-    """Whether a listener uses TLS or SASL."""
+def _classes(listener: ListenerSettings) -> Iterator[tuple[str, tuple[str, ...], str]]:
+    """For each setting of a class: its name, the values that klamm implements, and the result of leaving it out."""
+    principals = (f"{_PACKAGE}.authenticator.DefaultKafkaPrincipalBuilder",)
+    yield listener.name("principal.builder.class"), principals, "clients would have other names"
+    if listener.protocol.endswith("SSL"):
+        engines = (f"{_PACKAGE}.ssl.DefaultSslEngineFactory",)
+        yield listener.name("ssl.engine.factory.class"), engines, "TLS would not have its settings"
+        yield listener.name("ssl.trustmanager.algorithm"), _TRUST_MANAGERS, "other certificates would be trusted"
+    if not listener.protocol.startswith("SASL_"):
+        return
+    for each in map(listener.of, _entries(listener.texts.get(listener.name("sasl.enabled.mechanisms"), "GSSAPI"))):
+        yield each.name(SERVER_HANDLER), _HANDLERS.get(each.mechanism, ()), "other credentials would be accepted"
+        if each.texts.get(each.name(SERVER_HANDLER), "").strip() in SIGNED_TOKENS:
+            yield each.name("sasl.oauthbearer.jwt.validator.class"), _VALIDATORS, "other tokens would be accepted"
+
+
+def _listeners(texts: Mapping[str, str]) -> list[ListenerSettings]:
+    """From the unparsed settings, which need not be complete or valid."""
     protocols = {}
     for pair in _entries(texts.get("listener.security.protocol.map", "")):
         name, _, protocol = pair.rpartition(":")
         protocols[name.strip().upper()] = protocol.strip().upper()
-    names = [entry.partition("://")[0].upper() for entry in _entries(texts.get("listeners", ""))]
-    return any(protocols.get(name, name) in PROTECTED for name in names)
+    names = [entry.partition("://")[0].upper() for entry in _entries(texts.get("listeners", "PLAINTEXT"))]
+    return [ListenerSettings(texts, name, protocols.get(name, name)) for name in names]
 
 
 def _entries(text: str) -> list[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import apis
@@ -13,7 +13,7 @@ from klamm.metadata.image.cluster import Endpoint
 from klamm.metadata.image.image import BROKER_RESOURCE
 from klamm.server.config.addresses import address_text
 from klamm.server.config.client_listener import advertised_host
-from klamm.server.config.listeners import LISTENERS, PLAINTEXT, SECURITY_PROTOCOLS, parse_listeners
+from klamm.server.config.listeners import LISTENERS, PLAINTEXT, PROTOCOL_MAP, SECURITY_PROTOCOLS, parse_listeners
 from klamm.server.config.listeners import Endpoint as ConfiguredEndpoint
 from klamm.server.config.node_settings import has_other_machines
 from klamm.server.config.values import ConfigError
@@ -24,6 +24,7 @@ from klamm.server.network.memory import RequestMemory
 from klamm.server.network.reached_address import ReachedAddresses, port_mapping_sources
 from klamm.server.quotas.connection_limits import connection_limits
 from klamm.server.quotas.connection_quotas import ConnectionQuotas
+from klamm.server.security.outgoing import follow_stores
 from klamm.steps import Steps
 from klamm.tcp import machine_name
 
@@ -31,7 +32,9 @@ if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataImage
     from klamm.seams import Network
     from klamm.server.broker import Broker
+    from klamm.server.config.layers import Layers
     from klamm.server.network.connection import Connection
+    from klamm.server.security.guarded_listener import Guard
 
 log = logging.getLogger(__name__)
 
@@ -67,12 +70,14 @@ class NodeListeners:
         self._reached: ReachedAddresses | None = None
         self._controllers: list[Listener] = []
         self._brokers: dict[ConfiguredEndpoint, Listener] = {}
+        self._guards: dict[str, Guard | None] = {}
         self._is_admitting = False
         self._observer: Observer | None = None
         self._changing: asyncio.Task[None] | None = None
         self._configured: tuple[ConfiguredEndpoint, ...] = config.listeners.broker
         self._outdated: dict[str, ConfiguredEndpoint | None] | None = None
         """By name, the stored `listeners` (None: no entry) that this start has replaced by its own."""
+        follow_stores(broker)
 
     def _new(self, endpoint: ConfiguredEndpoint, kind: int) -> Listener:
         is_for_clients = kind == apis.BROKER
@@ -82,11 +87,13 @@ class NodeListeners:
                 self._broker.node_id, port_mapping_sources(RealDisk())
             )
         server: Server = Dispatcher(self._broker, endpoint.name, kind, self._steps, reached, hint)
-        tls = None
+        guard = None
         if endpoint.security_protocol != PLAINTEXT:
-            from klamm.server.security.guarded_listener import guarded
+            from klamm.server.security.guarded_listener import guard_of
 
-            server, tls = guarded(self._broker, endpoint, server)
+            guard = guard_of(self._broker, endpoint)
+            server = guard.around(server)
+        self._guards[endpoint.name] = guard
         listener = Listener(
             server,
             self._network,
@@ -95,7 +102,7 @@ class NodeListeners:
             self._limits,
             self._read_done,
             self._quotas if is_for_clients else self._controller_quotas,
-            tls=tls,
+            tls=None if guard is None or guard.tls is None else guard.tls.context,
         )
         if is_for_clients:
             listener.observe(self._observer)
@@ -117,6 +124,11 @@ class NodeListeners:
     def all(self) -> list[Listener]:
         """The open listeners."""
         return [*self._controllers, *self._brokers.values()]
+
+    @property
+    def guards(self) -> dict[str, Guard | None]:
+        """The TLS and SASL of the open listeners by name; None for PLAINTEXT."""
+        return {listener.name: self._guards[listener.name] for listener in self.all}
 
     # -- at the start --
 
@@ -187,7 +199,7 @@ class NodeListeners:
         entries = layers.broker_value(LISTENERS)
         assert isinstance(entries, tuple)
         try:
-            endpoints = parse_listeners(LISTENERS, entries, configured.security_protocols)
+            endpoints = parse_listeners(LISTENERS, entries, self._protocols(layers))
         except ConfigError as error:
             log.error("cannot apply the new listeners: %s", error)
         else:
@@ -195,6 +207,14 @@ class NodeListeners:
         self._quotas.reconfigure(connection_limits(broker.settings, image, [each.name for each in self._configured]))
         if set(self._configured) != set(self._brokers) and self._changing is None:
             self._changing = asyncio.get_running_loop().create_task(self._change())
+
+    def _protocols(self, layers: Layers) -> Mapping[str, str]:
+        """The security protocols by listener name, with the dynamic setting. Raises ConfigError."""
+        config = self._broker.config
+        text = layers.dynamic_broker.get(PROTOCOL_MAP)
+        if text is None:
+            return config.listeners.security_protocols
+        return config.changed(layers.dynamic_default, layers.dynamic_broker).listeners.security_protocols
 
     def _current(self, stored: list[ConfiguredEndpoint]) -> tuple[ConfiguredEndpoint, ...]:
         """The listeners to serve. A value from before the start moves no listener, as in Kafka.

@@ -2,29 +2,66 @@
 
 from __future__ import annotations
 
+import logging
 from typing import TYPE_CHECKING
 
+from klamm.server.config.listener_settings import ListenerSettings, current_texts
+from klamm.server.config.values import ConfigError
+
 if TYPE_CHECKING:
-    from klamm.seams import TlsContext
     from klamm.server.broker import Broker
     from klamm.server.config.listeners import Endpoint
     from klamm.server.network.listener import Server
 
+log = logging.getLogger(__name__)
 
-def guarded(broker: Broker, endpoint: Endpoint, server: Server) -> tuple[Server, TlsContext | None]:
-    """What serves the requests of the listener, and its TLS context. Raises ConfigError."""
-    tls = None
-    if endpoint.security_protocol.endswith("SSL"):
-        from klamm.server.security.tls.context import CurrentTls
-        from klamm.server.security.tls.stores import settings_of
 
-        tls = CurrentTls(settings_of(broker.config, endpoint.name), broker.clock).context
-    if endpoint.security_protocol.startswith("SASL_"):
-        from klamm.server.security.sasl.mechanisms import sasl_settings
-        from klamm.server.security.sasl.server import SaslServer
+class Guard:
+    """The TLS and SASL of a listener. Only its stores follow later changes of the settings."""
 
-        return SaslServer(server, sasl_settings(broker, endpoint.name), broker.clock), tls
-    from klamm.server.security.tls.server import CertificateServer
+    def __init__(self, broker: Broker, settings: ListenerSettings) -> None:
+        """Raises ConfigError."""
+        self.settings, self._clock = settings, broker.clock
+        self.tls = self.sasl = None
+        self.mapping_rules = []
+        if settings.protocol.endswith("SSL"):
+            from klamm.server.security.tls.context import CurrentTls
+            from klamm.server.security.tls.stores import StoreSettings
 
-    rules = broker.config.get("ssl.principal.mapping.rules", endpoint.name)
-    return CertificateServer(server, str(rules or "DEFAULT")), tls
+            stores = StoreSettings(settings.get, settings.name, broker.config.java_properties)
+            self.tls = CurrentTls(stores, broker.clock).follow(broker, settings)
+        if settings.protocol.startswith("SASL_"):
+            from klamm.server.security.sasl.mechanisms import sasl_settings
+
+            self.sasl = sasl_settings(broker, settings)
+        else:
+            from klamm.server.security.tls.principals import parse_rules
+
+            self.mapping_rules = parse_rules(settings.get("ssl.principal.mapping.rules"))
+
+    def around(self, server: Server) -> Server:
+        """A server that finds out who a client is, and passes its requests to `server`."""
+        if self.sasl is not None:
+            from klamm.server.security.sasl.server import SaslServer
+
+            return SaslServer(server, self.sasl, self._clock)
+        from klamm.server.security.tls.server import CertificateServer
+
+        return CertificateServer(server, self.mapping_rules)
+
+
+def guard_of(broker: Broker, endpoint: Endpoint) -> Guard:
+    """That of a listener which opens now, with the dynamic settings. Raises ConfigError."""
+    settings = ListenerSettings(current_texts(broker), endpoint.name, endpoint.security_protocol)
+    try:
+        return Guard(broker, settings)
+    except ConfigError as error:
+        if settings.texts == broker.config.static:
+            raise
+        # Only a running broker can delete a dynamic setting, so a wrong one must not prevent the start.
+        try:
+            guard = Guard(broker, settings._replace(texts=broker.config.static))
+        except ConfigError:
+            raise error from None
+        log.error("listener %s uses its static settings, as the dynamic ones are not valid: %s", endpoint.name, error)
+        return guard

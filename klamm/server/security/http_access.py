@@ -15,6 +15,7 @@ from klamm.reply import Reply, mapped
 from klamm.request import ANONYMOUS
 from klamm.server.cluster_client import context_of
 from klamm.server.http_services import asks_users, http_listener
+from klamm.server.security.guarded_listener import guard_of
 from klamm.server.security.node_secret import NODE_PRINCIPAL
 from klamm.server.security.permissions import authorizer_of, log_denial
 from klamm.server.security.sasl.exchange import AuthenticationError
@@ -57,18 +58,11 @@ class HttpAccess:
         """The headers for requests to the services of other nodes."""
         self.tls: TlsContext | None = None
         """The context of HTTPS; None for HTTP."""
-        if listener.security_protocol.endswith("SSL"):
-            from klamm.server.security.tls.context import CurrentTls
-            from klamm.server.security.tls.principals import parse_rules
-            from klamm.server.security.tls.stores import settings_of
-
-            self.tls = CurrentTls(settings_of(broker.config, listener.name), broker.clock).context
-            rules = broker.config.get("ssl.principal.mapping.rules", listener.name)
-            self._certificate_rules = parse_rules(str(rules or "DEFAULT"))
-        if listener.security_protocol.startswith("SASL_"):
-            from klamm.server.security.sasl.mechanisms import sasl_settings
-
-            sasl = sasl_settings(broker, listener.name)
+        if listener.security_protocol == "PLAINTEXT":
+            return
+        guard = guard_of(broker, listener)
+        self.tls, self._certificate_rules = None if guard.tls is None else guard.tls.context, guard.mapping_rules
+        if (sasl := guard.sasl) is not None:
             self._mechanisms = dict(sasl.mechanisms)
             self._session_ms = min(filter(None, sasl.session_ms.values()), default=0)
             self.own_headers = self.own_headers or _own_login(broker, listener.name, self._mechanisms)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import logging
 from typing import TYPE_CHECKING, Final
 
 from klamm.channel import Channels
 from klamm.seams import TcpNetwork
+from klamm.server.config.listener_settings import JAAS_CONFIG, LOGIN_HANDLER, OAUTHBEARER
 from klamm.server.config.node_settings import is_standalone
 from klamm.server.config.values import ConfigError
 
@@ -13,30 +15,48 @@ if TYPE_CHECKING:
     from asyncio import BaseProtocol
     from collections.abc import Callable
 
-    from klamm.sasl_login import SaslLogin
-    from klamm.seams import Clock, Network, TlsContext
+    from klamm.sasl_login import Login
+    from klamm.seams import Clock, Network
+    from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
+    from klamm.server.config.listener_settings import ListenerSettings
+
+log = logging.getLogger(__name__)
 
 _BETWEEN_BROKERS: Final = "sasl.mechanism.inter.broker.protocol"
 _TO_CONTROLLERS: Final = "sasl.mechanism.controller.protocol"
+_TOKENS: Final = "org.apache.kafka.common.security.oauthbearer"
+_OF_ISSUER: Final = (f"{_TOKENS}.OAuthBearerLoginCallbackHandler", f"{_TOKENS}.secured.OAuthBearerLoginCallbackHandler")
+_UNSECURED: Final = f"{_TOKENS}.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler"
+_RETRIEVER: Final = "sasl.oauthbearer.jwt.retriever.class"
+_RETRIEVERS: Final = tuple(f"{_TOKENS}.{kind}JwtRetriever" for kind in ("Default", "ClientCredentials", "File"))
 
 
 class _TlsNetwork(TcpNetwork):
-    """TCP with TLS. `context` returns the one for a new connection."""
+    """TCP with the TLS settings of a listener."""
 
-    def __init__(self, context: TlsContext) -> None:
-        self._context = context
+    def __init__(self, config: BrokerConfig, listener: str, clock: Clock) -> None:
+        from klamm.server.security.tls.context import CurrentTls, Stores
+        from klamm.server.security.tls.stores import settings_of
+
+        self.listener = listener
+        self.current = CurrentTls(settings_of(config, listener), clock, Stores.client_context)
 
     async def connect(self, factory: Callable[[], BaseProtocol], host: str, port: int) -> None:
-        self.tls = self._context()
+        self.tls = self.current.context()
         await super().connect(factory, host, port)
+
+
+def follow_stores(broker: Broker) -> None:
+    """Use the stores of the dynamic settings for new connections to other nodes."""
+    for channels in (broker.controller.channels, *([broker.channels] if broker.lifecycle is not None else [])):
+        if isinstance(network := channels.network, _TlsNetwork):
+            network.current.follow(broker, broker.config.of_listener(network.listener))
 
 
 def channels_to_brokers(config: BrokerConfig, network: Network, clock: Clock) -> Channels:
     """Raises ConfigError."""
-    listeners = config.listeners
-    protocol = listeners.inter_broker_security_protocol
-    return _channels(config, network, clock, listeners.inter_broker, protocol, _BETWEEN_BROKERS)
+    return _channels(config, network, clock, config.listeners.inter_broker, _BETWEEN_BROKERS)
 
 
 def channels_to_controllers(config: BrokerConfig, network: Network, clock: Clock) -> Channels:
@@ -44,42 +64,63 @@ def channels_to_controllers(config: BrokerConfig, network: Network, clock: Clock
     listeners = config.listeners
     if not listeners.controller_names:
         return Channels(network, clock)
-    name = listeners.controller_names[0]
-    return _channels(config, network, clock, name, listeners.security_protocols.get(name, name), _TO_CONTROLLERS)
+    return _channels(config, network, clock, listeners.controller_names[0], _TO_CONTROLLERS)
 
 
-def _channels(
-    config: BrokerConfig, network: Network, clock: Clock, listener: str, protocol: str, mechanism_setting: str
-) -> Channels:
-    if protocol.endswith("SSL"):
-        from klamm.server.security.tls.context import CurrentTls, client_context
-        from klamm.server.security.tls.stores import settings_of
-
-        network = _TlsNetwork(CurrentTls(settings_of(config, listener), clock, client_context).context)
-    login = None
-    if protocol.startswith("SASL_"):
+def _channels(config: BrokerConfig, network: Network, clock: Clock, listener: str, mechanism_setting: str) -> Channels:
+    settings, login = config.of_listener(listener), None
+    if settings.protocol.endswith("SSL"):
+        network = _TlsNetwork(config, listener, clock)
+    if settings.protocol.startswith("SASL_"):
         try:
-            login = _login(config, listener, config.string(mechanism_setting), mechanism_setting)
-        except ConfigError:
-            if not is_standalone(config):  # a single node has no one to connect to
+            login = _login(config, settings.of(config.string(mechanism_setting)), clock, mechanism_setting)
+        except ConfigError as error:
+            # A single node has no one to connect to.
+            if config.quorum_voters.keys() == {config.node_id}:
+                log.warning("this node cannot authenticate to nodes that join it: %s", error)
+            elif not is_standalone(config):
                 raise
     return Channels(network, clock, login)
 
 
-def _login(config: BrokerConfig, listener: str, mechanism: str, setting: str) -> SaslLogin:
-    from klamm.sasl_login import SaslLogin
-    from klamm.server.security.sasl.mechanisms import login_modules
+def _login(config: BrokerConfig, settings: ListenerSettings, clock: Clock, mechanism_setting: str) -> Login:
+    """The credentials of this node, from the login module of the listener. Raises ConfigError."""
+    from klamm.sasl_login import PLAIN, SCRAM_HASHES, SaslLogin
+    from klamm.server.security.sasl.jaas import login_modules, options_of
 
-    options = login_modules(config, listener, mechanism)[0].options
-    if "username" not in options or "password" not in options:
-        name = f"listener.name.{listener.lower()}.{mechanism.lower()}.sasl.jaas.config"
-        raise ConfigError(name, None, "the options username and password, for connections to other nodes")
-    try:
-        return SaslLogin(
-            mechanism,
-            options["username"],
-            options["password"],
-            is_token=options.get("tokenauth", "").lower() == "true",
-        )
-    except ValueError as error:
-        raise ConfigError(setting, mechanism, str(error)) from None
+    available = (PLAIN, *SCRAM_HASHES, OAUTHBEARER)
+    if settings.mechanism not in available:
+        raise ConfigError(mechanism_setting, settings.mechanism, f"one of {', '.join(available)}")
+    modules = login_modules(settings, config.java_properties)
+    if settings.mechanism == OAUTHBEARER:
+        from klamm.server.security.sasl.token_login import TokenLogin
+
+        options = options_of(modules, "OAuthBearerLoginModule")
+        return TokenLogin(_token_settings(settings), options, config.java_properties, clock)
+    # As in Java, the first user of a section applies, also if it is in the module of another mechanism.
+    for _, options in modules:
+        if "username" in options and "password" in options:
+            is_token = options.get("tokenauth", "").lower() == "true"
+            return SaslLogin(settings.mechanism, options["username"], options["password"], is_token=is_token)
+    expected = "the options username and password, for connections to other nodes"
+    raise ConfigError(settings.name(JAAS_CONFIG), None, expected)
+
+
+def _token_settings(settings: ListenerSettings) -> dict[str, str]:
+    """Those for the issuer; none for unsecured tokens, which are Kafka's default. Raises ConfigError."""
+    from klamm.server.security.sasl.token_login import KEYS, URL
+
+    handler = settings.get(LOGIN_HANDLER)
+    if handler in (None, _UNSECURED):
+        if settings.get(URL):
+            log.warning(
+                "%s has no effect without %s=%s", settings.name(URL), settings.name(LOGIN_HANDLER), _OF_ISSUER[0]
+            )
+        return {}
+    if handler not in _OF_ISSUER:
+        raise ConfigError(settings.name(LOGIN_HANDLER), handler, f"no value, or {_OF_ISSUER[0]}")
+    if settings.get(_RETRIEVER) not in _RETRIEVERS:
+        raise ConfigError(settings.name(_RETRIEVER), settings.get(_RETRIEVER), f"one of {', '.join(_RETRIEVERS)}")
+    if not settings.get(URL):
+        raise ConfigError(URL, None, "the address of the token issuer, for connections to other nodes")
+    return {key: settings.get(key) or "" for key in KEYS}

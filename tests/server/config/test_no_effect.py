@@ -22,11 +22,11 @@ def warnings(properties: str, **more: str) -> tuple[str, ...]:
 def test_one_line_for_each_reason() -> None:
     found = warnings(
         "group.share.assignor.offload.enable=false\ngroup.consumer.assignor.offload.enable=false\nnum.io.threads=16\n"
-        "ssl.provider=x\nlistener.name.plaintext.ssl.protocol=TLSv1.2"
+        "ssl.provider=x\nlistener.name.plaintext.ssl.provider=x"
     )
     assert sorted(line.partition(" no effect: ")[0] for line in found) == [
         "group.consumer.assignor.offload.enable, group.share.assignor.offload.enable have",
-        "listener.name.plaintext.ssl.protocol, ssl.provider have",
+        "listener.name.plaintext.ssl.provider, ssl.provider have",
         "num.io.threads has",
     ]
     assert all(line.partition(" no effect: ")[2] for line in found)

@@ -49,6 +49,8 @@ def test_refused_by_name(properties: str, name: str, reason: str) -> None:
         "principal.builder.class=org.example.P\nssl.engine.factory.class=org.example.F",
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "authorizer.class.name=org.example.A\nallow.everyone.if.no.acl.found=true",
+        "authorizer.class.name=kafka.security.authorizer.AclAuthorizer",
+        "authorizer.class.name=kafka.security.auth.SimpleAclAuthorizer",
         "config.providers=file",
     ],
 )

@@ -44,6 +44,7 @@ def test_login_modules(text: str, options: dict[str, str]) -> None:
     ["", f"{PLAIN};", f"{PLAIN} needed;", f"{PLAIN} required user_a=secret", f"{PLAIN} required secret;",
      f'{PLAIN} required user_a="secret;', f"{PLAIN} required user_a=;", "= required;",
      f'{PLAIN} required user_a={" " * 60}"secret;', f"{PLAIN} required user_a=secret!;",
+     f"{PLAIN} required user_a=x;secret;", f'{PLAIN} required user_a="x" secret=;', "secret secret;",
      f"{PLAIN} required user_a=5secret;", f"{PLAIN} required; {PLAIN} required;"],
 )  # fmt: skip
 def test_invalid_login_modules(text: str) -> None:
@@ -63,6 +64,10 @@ def test_sections_of_a_jaas_file() -> None:
     found = parse_jaas_file(text)
     assert list(found) == ["KafkaServer", "Client"]
     assert found["KafkaServer"][0] == LoginModule(PLAIN, {"user_a": "x;}"})
+    for wrong in (f'A {{ {PLAIN} required a="x${{secret}}"; }};', "A {}; A {};", "A {}; secret {}", "A { secret; };"):
+        with pytest.raises(ValueError, match="line 1, column") as caught:
+            parse_jaas_file(wrong)
+        assert "secret" not in str(caught.value)
     for wrong in ("KafkaServer", "KafkaServer {", f"KafkaServer {{ {PLAIN} required; }}", f"{PLAIN} required;"):
         with pytest.raises(ValueError):
             parse_jaas_file(wrong)
@@ -179,8 +184,8 @@ def test_an_unsecured_token() -> None:
         ({"exp": ["9"]}, b'{"status":"invalid_token"}'),
         ({"sub": 5}, b'{"status":"invalid_token"}'),
         ({"algorithm": "RS256"}, b'{"status":"invalid_token"}'),
-        ({"scope": "read"}, b'{"status":"insufficient_scope", "scope":"write"}'),
-        ({"scope": 5}, b'{"status":"insufficient_scope", "scope":"write"}'),
+        ({"scope": "read"}, b'{"status":"insufficient_scope", "scope":"[write]"}'),
+        ({"scope": 5}, b'{"status":"invalid_token"}'),
     ],
 )
 def test_refused_unsecured_tokens(claims: dict[str, Any], response: bytes) -> None:
@@ -200,7 +205,7 @@ def test_a_nested_unsecured_token() -> None:
     assert exchange.respond(message(f"{part}.{part}.")) == b'{"status":"invalid_token"}'
 
 
-def test_signed_tokens(tmp_path: Path) -> None:
+def test_signed_tokens(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     import jwt
     from cryptography.hazmat.primitives.asymmetric import ec
 
@@ -208,13 +213,11 @@ def test_signed_tokens(tmp_path: Path) -> None:
     file, clock, thread = tmp_path / "keys.json", FakeClock(), DeferredIo()
     public = json.loads(jwt.algorithms.ECAlgorithm.to_jwk(keys[0].public_key()))
     file.write_text(json.dumps({"keys": [{**public, "kid": "1", "alg": "ES256"}]}))
-    rules = TokenRules(file.as_uri(), ("kafka",), "issuer")
-    validate = SignedTokens(clock, rules, lambda: thread)
+    rules = TokenRules(("kafka",), "issuer")
+    validate = SignedTokens(clock, rules, lambda: json.loads(file.read_text())["keys"], lambda: thread)
 
     def signed(key: int = 0, kid: str = "1", **claims: Any) -> str:
-        import time
-
-        now_s = int(time.time())
+        now_s = clock.time_ms() // 1000
         usual = {"sub": "alice", "iat": now_s, "exp": now_s + 60, "aud": "kafka", "iss": "issuer"}
         return jwt.encode({**usual, **claims}, keys[key], "ES256", {"kid": kid})
 
@@ -228,6 +231,7 @@ def test_signed_tokens(tmp_path: Path) -> None:
     assert before.result() == b'{"status":"invalid_token"}'
     assert waiting.result() == b""
     assert first.identity is not None and first.identity.principal == "User:alice"
+    caplog.set_level("INFO")
     for refused in (
         signed(1),
         signed(aud="other"),
@@ -238,3 +242,5 @@ def test_signed_tokens(tmp_path: Path) -> None:
         unfitting,
     ):
         assert OAuthBearerExchange(validate).respond(message(refused)) == b'{"status":"invalid_token"}'
+    reasons = "signature", "aud is 'other'", "iss is 'other'", "exp is 1", "sub is ''", "id '2'", "no key for EdDSA"
+    assert [reason in line for reason, line in zip(reasons, caplog.messages, strict=True)] == [True] * 7

@@ -28,6 +28,7 @@ from klamm.metadata.scram_keys import salted_password
 from klamm.sasl_login import Login, SaslLogin
 from klamm.seams import SystemClock, TcpNetwork
 from klamm.server.config.broker_config import BrokerConfig
+from klamm.server.config.values import ConfigError
 from klamm.server.node import Node
 
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
@@ -208,6 +209,7 @@ async def test_signed_tokens_of_an_issuer(tmp_path: Path) -> None:
         "sasl.oauthbearer.expected.issuer": "issuer",
         "sasl.oauthbearer.clock.skew.seconds": "1000",
         "sasl.oauthbearer.sub.claim.name": "email",
+        "sasl.oauthbearer.scope.claim.name": "roles",
     }
 
     def token(**claims: Any) -> Bearer:
@@ -222,15 +224,25 @@ async def test_signed_tokens_of_an_issuer(tmp_path: Path) -> None:
             return False
 
     async with broker(**settings) as node:
-        logins = token(), token(aud="other"), token(iss="other"), token(email=""), token(exp=1)
-        assert [await is_served(node, login) for login in logins] == [True, False, False, False, False]
+        logins = token(), token(aud="other"), token(iss="other"), token(email=""), token(exp=1), token(roles="")
+        assert [await is_served(node, login) for login in logins] == [True, False, False, False, False, False]
         expired = token(iat=int(time.time()) - 60, exp=int(time.time()) - 30)
         assert not await is_served(node, expired)
     # A token that is valid only because clocks may differ does not get the time of `connections.max.reauth.ms`.
     async with broker(**settings, **{"connections.max.reauth.ms": "60000"}) as node:
         assert not await is_served(node, expired)
     async with broker(**settings, **{"sasl.oauthbearer.allow.unverified.audience": "true"}) as node:
-        assert await is_served(node, token(aud="other"))
+        assert not await is_served(node, token(aud="other"))
+    for claim, allowing in (
+        ("audience", "sasl.oauthbearer.allow.unverified.audience"),
+        ("issuer", "sasl.oauthbearer.allow.unverified.issuer"),
+    ):
+        without = {**settings, f"sasl.oauthbearer.expected.{claim}": ""}
+        with pytest.raises(ConfigError, match=allowing):
+            async with broker(**without):
+                pass
+        async with broker(**without, **{allowing: "true"}) as node:
+            assert await is_served(node, token(**{claim[:3]: "other"}))
 
 
 @pytest.mark.parametrize(

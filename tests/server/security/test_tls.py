@@ -21,8 +21,12 @@ from klamm.server.config.values import ConfigError
 from klamm.server.node import Node
 from klamm.server.security.outgoing import channels_to_brokers
 from klamm.server.security.tls import stores as stores_module
+from klamm.server.security.tls.algorithms import JavaContext
+from klamm.server.security.tls.context import client_context
 from klamm.server.security.tls.jks import JksEntry, read_jks
 from klamm.server.security.tls.principals import parse_rules, subject_text
+from klamm.server.security.tls.stores import settings_of_client
+from klamm.wire_client import WireClient
 from tests.server.security.test_sasl_listener import broker
 
 JKS = Path(__file__).parent / "data" / "broker.jks"
@@ -168,6 +172,38 @@ async def test_suites_choose_the_version(files: Files, suite: str, version: ssl.
             else:
                 with pytest.raises(KafkaError):
                     await user_of(node, context)
+
+
+def test_the_protocol_only_limits_clients() -> None:
+    """Expected: the default versions of Java's SSLContext."""
+    for enabled, newest in (("", ssl.TLSVersion.TLSv1_2), ("TLSv1.1,TLSv1.2,TLSv1.3", ssl.TLSVersion.TLSv1_3)):
+        context = client_context(settings_of_client({"ssl.protocol": "TLSv1.2", "ssl.enabled.protocols": enabled}))
+        assert (context.minimum_version, context.maximum_version) == (ssl.TLSVersion.TLSv1_2, newest)
+
+
+async def test_other_suites_are_refused_where_they_must_be_offered(
+    files: Files, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(JavaContext, "_offer", lambda *_: None)
+    server = settings(keystore_type="PEM", keystore_location=str(files.server), cipher_suites="TLS_AES_128_GCM_SHA256")
+    async with broker(**server) as node:
+        with pytest.raises(KafkaError):
+            await user_of(node, trusting(files.authority))  # OpenSSL prefers 256 bits
+
+
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+async def test_a_refused_client_gets_an_alert(files: Files, version: ssl.TLSVersion) -> None:
+    context = trusting(files.authority)
+    context.maximum_version = version
+
+    def ask(address: str) -> None:
+        with WireClient(address, tls=context) as wire:
+            wire.versions()
+
+    server = settings(keystore_type="PEM", keystore_location=str(files.server), client_auth="required")
+    async with broker(**server) as node:
+        with pytest.raises(ssl.SSLError, match="ALERT"):
+            await asyncio.to_thread(ask, node.bootstrap_servers)
 
 
 async def test_a_new_certificate_is_used_without_a_restart(files: Files, tmp_path: Path) -> None:

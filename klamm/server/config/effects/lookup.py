@@ -13,28 +13,22 @@ from klamm.server.config.definitions import (
     GROUP,
     TOPIC,
     Kind,
-    listener_base_name,
 )
 from klamm.server.config.effects.effect import EFFECTIVE, NO_EFFECT, Effect, Group
+from klamm.server.config.listener_settings import prefixed_key, security_key
 
 _PER_LISTENER: Final = ("max.connections", "max.connection.creation.rate")
-JAAS_CONFIG: Final = "sasl.jaas.config"
-"""The only setting that needs a listener."""
-_OF_LISTENERS: Final = Effect(EFFECTIVE)
-_SECURITY: Final = ("ssl.", "sasl.", "connections.max.reauth.ms")
-"""What these begin with can be set for a listener, too."""
 
 
 def effect_of(kind: Kind, name: str) -> Effect | None:
     """The effect of a setting, also of one with a listener prefix. None if the setting is unknown."""
     table = effects(kind)
-    base = listener_base_name(name) if kind == BROKER else None
-    if base is None:
+    key = prefixed_key(name) if kind == BROKER else None
+    if key is None or key.name == name:
         return table.get(name) or (effects(BROKER_QUOTA).get(name) if kind == BROKER else None)
-    if base == JAAS_CONFIG:
-        return _OF_LISTENERS
-    effect = table.get(base)
-    if effect is None or effect.state != EFFECTIVE or base in _PER_LISTENER or base.startswith(_SECURITY):
+    effect = table.get(key.name)
+    # `ignored_forms` warns of the forms of TLS and SASL settings that have no effect.
+    if effect is None or effect.state != EFFECTIVE or key.name in _PER_LISTENER or security_key(name):
         return effect
     return Effect(NO_EFFECT, "only limits of connections, TLS and SASL can be set for a single listener")
 

@@ -2,22 +2,33 @@
 
 org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="secret";
 
-A JAAS file has them in sections: `KafkaServer { ... };`.
+A JAAS file has them in sections: `KafkaServer { ... };`. The tokens are those of Java's StreamTokenizer. Errors have a
+position and never a part of the text: after a missing quote, any word can belong to a password.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
+from pathlib import Path
 from typing import Final, NamedTuple
+from urllib.parse import unquote, urlsplit
 
-_TOKEN: Final = re.compile(
-    r"""(?P<mark>[=;{}])|"(?P<double>(?:[^"\\\n]|\\.)*)"|'(?P<single>(?:[^'\\\n]|\\.)*)'|(?P<word>[A-Za-z_$\xa0-\uffff][\w$.-]*)""",
-    re.DOTALL,
-)
-_GAP: Final = re.compile(r"(?:\s+|//[^\n]*|/\*.*?\*/)*", re.DOTALL)
-_FLAGS: Final = frozenset({"required", "requisite", "sufficient", "optional"})
-_ESCAPES: Final = {"n": "\n", "t": "\t", "r": "\r", "b": "\b", "f": "\f"}
+from klamm.server.config.environment import JAAS_FILE
+from klamm.server.config.listener_settings import JAAS_CONFIG, ListenerSettings
+from klamm.server.config.system_properties import expand
+from klamm.server.config.values import ConfigError
+from klamm.text_files import decode_leniently
+
+_GAP: Final = re.compile(r"(?:[\0- ]+|/\*.*?(?:\*/|\Z)|/[^\n]*)*", re.DOTALL)
+_QUOTED: Final = re.compile(r"""(["'])((?:(?!\1)[^\\\n]|\\.)*)(\1?)""", re.DOTALL)
+_LETTERS: Final = "A-Za-z_$\xa0-\U0010ffff"
+_WORD: Final = re.compile(f"[{_LETTERS}][{_LETTERS}0-9.-]*")
+_WORD_OF_FILE: Final = re.compile(f"[*{_LETTERS}][*{_LETTERS}0-9.-]*")
+_ESCAPE: Final = re.compile(r"\\(?:([0-3][0-7]{2}|[0-7]{1,2})|(.))", re.DOTALL)
+_ESCAPED: Final = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
+_FLAGS: Final = ("required", "requisite", "sufficient", "optional")
+_SECTION: Final = "KafkaServer"
 
 
 class LoginModule(NamedTuple):
@@ -26,67 +37,139 @@ class LoginModule(NamedTuple):
     options: Mapping[str, str]
 
 
+def login_modules(settings: ListenerSettings, properties: Mapping[str, str]) -> list[LoginModule]:
+    """Those of a mechanism on a listener: of its setting, else of the JAAS file. Raises ConfigError.
+
+    `properties`: Java's system properties.
+    """
+    name, text = settings.name(JAAS_CONFIG), settings.get(JAAS_CONFIG)
+    if text is not None:
+        try:
+            return parse_jaas(text)
+        except ValueError as error:
+            raise ConfigError(name, None, str(error)) from None
+    location = settings.texts.get(JAAS_FILE)
+    sections = read_jaas_file(location, properties) if location else {}
+    modules = sections.get(f"{settings.listener.lower()}.{_SECTION}") or sections.get(_SECTION)
+    if not modules:
+        in_file = f", or the section {_SECTION} in {location}" if location else ""
+        raise ConfigError(name, None, f"a login module{in_file}, as {settings.mechanism} is enabled for this listener")
+    return modules
+
+
+def options_of(modules: list[LoginModule], class_name: str) -> Mapping[str, str]:
+    """Those of the first module of a class, else of the first module: a section has the modules of all mechanisms."""
+    return next((module for module in modules if module.name.endswith(f".{class_name}")), modules[0]).options
+
+
+def read_jaas_file(location: str, properties: Mapping[str, str]) -> dict[str, list[LoginModule]]:
+    """`location`: the value of java.security.auth.login.config, a path or a file: URL. Raises ConfigError."""
+    try:
+        path = expand(location.removeprefix("="), properties)
+        data = Path(unquote(urlsplit(path).path) if path.startswith("file:") else path).read_bytes()
+        return parse_jaas_file(decode_leniently(data), properties)
+    except KeyError as error:
+        raise ConfigError(JAAS_FILE, location, f"-D{error.args[0]}=VALUE in KAFKA_OPTS") from None
+    except OSError as error:
+        raise ConfigError(JAAS_FILE, location, f"a readable file: {error.strerror}") from None
+    except ValueError as error:
+        raise ConfigError(JAAS_FILE, location, str(error)) from None
+
+
 def parse_jaas(text: str) -> list[LoginModule]:
-    """Raises ValueError. The messages contain no values, which can be passwords."""
-    modules = list(_modules(_tokens(text), None))
+    """Raises ValueError with what is expected."""
+    parser, modules = _Parser(text, None), []
+    while not parser.is_at_end:
+        modules.append(parser.module())
     if len(modules) != 1:
         raise ValueError(f"one login module, not {len(modules)}")
     return modules
 
 
-def parse_jaas_file(text: str) -> dict[str, list[LoginModule]]:
-    """The login modules of each section. Raises ValueError, as `parse_jaas`."""
-    tokens, sections = _tokens(text), {}
-    for is_mark, name in tokens:
-        if is_mark or next(tokens, None) != (True, "{"):
-            raise ValueError("it must consist of sections such as KafkaServer { ... };")
-        sections[name] = list(_modules(tokens, "}"))
-        if next(tokens, None) != (True, ";"):
-            raise ValueError(f"the section {name} must end with a semicolon")
+def parse_jaas_file(text: str, properties: Mapping[str, str] | None = None) -> dict[str, list[LoginModule]]:
+    """The login modules of each section, with `properties` in place of `${name}`. Raises ValueError."""
+    parser = _Parser(text, properties or {})
+    sections: dict[str, list[LoginModule]] = {}
+    while not parser.is_at_end:
+        name = parser.text("a section such as KafkaServer { ... };")
+        if name in sections:
+            raise parser.error("a different name for each section")
+        parser.require("{", "{ after the name of a section")
+        sections[name] = []
+        while not parser.take("}"):
+            sections[name].append(parser.module())
+        parser.require(";", "a semicolon after the } of a section")
     return sections
 
 
-def _modules(tokens: Iterator[tuple[bool, str]], end: str | None) -> Iterator[LoginModule]:
-    """Up to the mark `end`, or to the end of the text."""
-    for is_mark, name in tokens:
-        if is_mark and name == end:
-            return
-        if is_mark:
-            raise ValueError(f"a login module instead of {name!r}")
-        _, flag = next(tokens, (True, ""))
-        if flag.lower() not in _FLAGS:
-            raise ValueError(f"{name} must be followed by one of {', '.join(sorted(_FLAGS))}")
-        options: dict[str, str] = {}
-        while (token := next(tokens, None)) != (True, ";"):
-            if token is None:
-                raise ValueError(f"the options of {name} must end with a semicolon")
-            if token[0] or next(tokens, None) != (True, "="):
-                raise ValueError(f"the options of {name} must have the form name=value")
-            value = next(tokens, (True, ""))
-            if value[0]:
-                raise ValueError(f"the option {token[1]} of {name} has no value")
-            options[token[1]] = value[1]
-        yield LoginModule(name, options)
-    if end is not None:
-        raise ValueError(f"a section must end with {end}")
+class _Parser:
+    def __init__(self, text: str, properties: Mapping[str, str] | None) -> None:
+        """`properties`: None for the text of a setting, in which `${name}` has no meaning."""
+        self._text, self._properties = re.sub(r"\r\n?", "\n", text), properties
+        self._word = _WORD if properties is None else _WORD_OF_FILE
+        self._end = self._position = 0
+        self._open_quote: int | None = None
+        self._advance(0)
 
+    @property
+    def is_at_end(self) -> bool:
+        return self._position == len(self._text)
 
-def _tokens(text: str) -> Iterator[tuple[bool, str]]:
-    """Whether it is one of the marks, and the text."""
-    position = 0
-    while (gap := _GAP.match(text, position)) is not None and gap.end() < len(text):
-        found = _TOKEN.match(text, gap.end())
-        if found is None:
-            if text[gap.end()] in "\"'":
-                raise ValueError("a quoted value that ends on its line")
-            raise ValueError(
-                "quotes around values with other characters than letters, digits and _ - . $, or a first digit"
-            )
-        position = found.end()
-        if found["mark"]:
-            yield True, found["mark"]
-        elif found["word"]:
-            yield False, found["word"]
-        else:
-            quoted = found["double"] if found["double"] is not None else found["single"]
-            yield False, re.sub(r"\\(.)", lambda match: _ESCAPES.get(match[1], match[1]), quoted, flags=re.DOTALL)
+    def module(self) -> LoginModule:
+        name = self.text("the class of a login module" + ("" if self._properties is None else ", or }"))
+        flags = f"one of {', '.join(_FLAGS)} after the class of the login module"
+        if self.text(flags).lower() not in _FLAGS:
+            raise self.error(flags)
+        options = {}
+        while not self.take(";"):
+            key = self.text("name=value or a semicolon; values with other characters than letters need quotes")
+            self.require("=", "options of the form name=value, and a semicolon after the last one")
+            options[key] = self._expanded(self.text("a value, in quotes unless it begins with a letter"))
+        return LoginModule(name, options)
+
+    def text(self, expected: str) -> str:
+        """The next token, which must be a word or in quotes."""
+        if word := self._word.match(self._text, self._position):
+            self._advance(word.end())
+            return word[0]
+        quoted = _QUOTED.match(self._text, self._position)
+        if quoted is None:
+            raise self.error(expected)
+        if not quoted[3] and self._open_quote is None:  # in Java, the end of the line closes it
+            self._open_quote = self._position
+        self._advance(quoted.end())
+        return _ESCAPE.sub(lambda part: chr(int(part[1], 8)) if part[1] else _ESCAPED.get(part[2], part[2]), quoted[2])
+
+    def take(self, mark: str) -> bool:
+        is_next = self._text.startswith(mark, self._position)
+        if is_next:
+            self._advance(self._position + 1)
+        return is_next
+
+    def require(self, mark: str, expected: str) -> None:
+        if not self.take(mark):
+            raise self.error(expected)
+
+    def error(self, expected: str) -> ValueError:
+        """The error at the end of the last token."""
+        position = self._end
+        if self._open_quote is not None:
+            position, expected = self._open_quote, "a closing quote on the same line"
+        line, column = self._text.count("\n", 0, position) + 1, position - self._text.rfind("\n", 0, position)
+        return ValueError(f"{expected} (line {line}, column {column})")
+
+    def _expanded(self, value: str) -> str:
+        if self._properties is None or not value:
+            return value
+        try:
+            expanded = expand(value, self._properties)
+        except KeyError:
+            expanded = ""
+        if not expanded:
+            raise self.error("-Dname=value in KAFKA_OPTS for each ${name} in a value")
+        return expanded
+
+    def _advance(self, end: int) -> None:
+        gap = _GAP.match(self._text, end)
+        assert gap is not None
+        self._end, self._position = end, gap.end()

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from klamm.server.config.values import ConfigError
 from klamm.server.security.sasl.exchange import AuthenticationError, Identity
 from klamm.server.security.sasl.kerberos_names import KerberosRule, short_name
 
-if TYPE_CHECKING:
-    from klamm.server.security.sasl.jaas import LoginModule
-
-KRB5_MODULE: Final = "com.sun.security.auth.module.Krb5LoginModule"
 _NO_LAYER: Final = 1
 _OFFER: Final = bytes((_NO_LAYER, 0, 0, 0))
 """Messages are neither signed nor encrypted after the authentication: TLS does that."""
@@ -22,7 +18,7 @@ _OFFER: Final = bytes((_NO_LAYER, 0, 0, 0))
 class Keytab:
     """The identity of this server, from the options of its login module."""
 
-    def __init__(self, modules: Sequence[LoginModule], setting: str, rules: Sequence[KerberosRule]) -> None:
+    def __init__(self, options: Mapping[str, str], setting: str, rules: Sequence[KerberosRule]) -> None:
         """Raises ConfigError."""
         try:
             gssapi: Any = import_module("gssapi")
@@ -30,7 +26,6 @@ class Keytab:
             what = "the Python package gssapi (pip install klamm[kerberos]) and MIT Kerberos"
             raise ConfigError(setting, "GSSAPI", f"{what}: {error}") from None
         self._gssapi = gssapi
-        options = modules[0].options
         if "principal" not in options or "keyTab" not in options:
             raise ConfigError(setting, None, "the options principal and keyTab of the Krb5LoginModule")
         try:

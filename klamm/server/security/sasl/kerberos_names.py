@@ -7,13 +7,14 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from klamm.server.config.values import ConfigError
+from klamm.server.security.java_regex import JavaPattern
 
 _SETTING: Final = "sasl.kerberos.principal.to.local.rules"
 _NAME: Final = re.compile(r"([^/@]*)(?:/([^/@]*))?@([^/@]*)")
 _RULE: Final = re.compile(
     r"(DEFAULT)|RULE:\[(\d*):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?/?([LU])?", re.ASCII
 )
-_PARAMETER: Final = re.compile(r"\$(\d)")
+_PARAMETER: Final = re.compile(r"\$(\d*)")
 
 
 class KerberosRule(NamedTuple):
@@ -21,8 +22,8 @@ class KerberosRule(NamedTuple):
 
     components: int | None
     format: str = ""
-    match: re.Pattern[str] | None = None
-    pattern: re.Pattern[str] | None = None
+    match: JavaPattern | None = None
+    pattern: JavaPattern | None = None
     replacement: str = ""
     is_repeated: bool = False
     case: str = ""
@@ -30,17 +31,17 @@ class KerberosRule(NamedTuple):
     def apply(self, parts: Sequence[str], default_realm: str) -> str | None:
         """`parts`: the realm, the user or service, and perhaps the host. None if the rule is about other names.
 
-        Raises IndexError, re.error if the rule names a part or group that does not exist.
+        Raises IndexError, ValueError if the rule names a part or group that does not exist.
         """
         if self.components is None:
             return parts[1] if parts[0] == default_realm else None
         if self.components != len(parts) - 1:
             return None
         name = _PARAMETER.sub(lambda found: parts[int(found[1])], self.format)
-        if self.match is not None and not self.match.fullmatch(name):
+        if self.match is not None and not self.match.matches(name):
             return None
         if self.pattern is not None:
-            name = self.pattern.sub(self.replacement, name, count=0 if self.is_repeated else 1)
+            name = self.pattern.replace(name, self.replacement, is_repeated=self.is_repeated)
         return name.lower() if self.case == "L" else name.upper() if self.case == "U" else name
 
 
@@ -56,11 +57,10 @@ def _parse(text: str) -> KerberosRule:
     if found[1]:
         return KerberosRule(None)
     try:
-        match, pattern = (None if part is None else re.compile(part) for part in (found[4], found[5]))
-    except re.error as error:
+        match, pattern = (None if part is None else JavaPattern(part) for part in (found[4], found[5]))
+    except ValueError as error:
         raise ConfigError(_SETTING, text, f"regular expressions: {error}") from None
-    replacement = _PARAMETER.sub(r"\\g<\1>", (found[6] or "").replace("\\", "\\\\"))
-    return KerberosRule(int(found[2] or 0), found[3], match, pattern, replacement, bool(found[7]), found[8] or "")
+    return KerberosRule(int(found[2] or 0), found[3], match, pattern, found[6] or "", bool(found[7]), found[8] or "")
 
 
 def short_name(name: str, rules: Sequence[KerberosRule], default_realm: str) -> str | None:
@@ -73,7 +73,7 @@ def short_name(name: str, rules: Sequence[KerberosRule], default_realm: str) -> 
     for rule in rules:
         try:
             short = rule.apply(parts, default_realm)
-        except (IndexError, re.error):
+        except (IndexError, ValueError):
             return None  # as in Kafka, later rules do not count
         if short is not None:
             return None if "/" in short or "@" in short else short

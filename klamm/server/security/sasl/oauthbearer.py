@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from klamm.reply import Reply
 from klamm.server.security.sasl.exchange import AuthenticationError, Identity
+
+log = logging.getLogger(__name__)
 
 _FIRST: Final = re.compile(
     r"n,(?:a=(?P<wanted>(?:[\x01-\x2b\x2d-\x3c\x3e-\x7f]|=2C|=3D)+))?,\x01"
@@ -85,6 +88,7 @@ class OAuthBearerExchange:
 
     def _refuse(self, error: InvalidTokenError) -> bytes:
         """The client confirms that it has got the error; only then the authentication has failed."""
+        log.info("a token is refused: %s", error)
         status = "invalid_token" if error.scope is None else "insufficient_scope"
         scope = "" if error.scope is None else f', "scope":"{error.scope}"'
         self._refusal = f'{{"status":"{status}"{scope}}}'

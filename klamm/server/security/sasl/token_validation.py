@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 import logging
-import urllib.request
 from base64 import urlsafe_b64decode
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from klamm.reply import Reply
+from klamm.server.security.sasl.key_set import Keys, key_for, verify
 from klamm.server.security.sasl.oauthbearer import InvalidTokenError, Token
 
 if TYPE_CHECKING:
@@ -18,8 +18,49 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-_FETCH_S: Final = 10.0
-_ALGORITHMS: Final = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA")
+_SHOWN_MAX: Final = 100
+"""The number of characters of a claim in the log."""
+
+
+def decode_token(text: str) -> tuple[dict[str, Any], dict[str, Any]]:
+    """The header and the claims, which are not verified. Raises InvalidTokenError."""
+    parts = text.split(".")
+    try:
+        header, claims = (json.loads(urlsafe_b64decode(part + "=" * (-len(part) % 4))) for part in parts[:-1])
+    except (ValueError, RecursionError):
+        header = claims = None
+    if not isinstance(header, dict) or not isinstance(claims, dict):
+        raise InvalidTokenError("it is not a JSON Web Token")
+    return header, claims
+
+
+def time_ms(claims: Mapping[str, Any], name: str) -> int | None:
+    """A claim with a time, None if it is missing. Raises InvalidTokenError."""
+    seconds = claims.get(name)
+    if seconds is None:
+        return None
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not abs(seconds) < 2**63 / 1000:
+        raise _wrong(claims, name, "a time in seconds")
+    return round(seconds * 1000)
+
+
+def _wrong(claims: Mapping[str, Any], name: str, expected: str) -> InvalidTokenError:
+    found = "missing" if claims.get(name) is None else repr(claims[name])[:_SHOWN_MAX]
+    return InvalidTokenError(f"the claim {name} is {found}; expected {expected}")
+
+
+def _name(claims: Mapping[str, Any], claim: str) -> str:
+    name = claims.get(claim)
+    if not isinstance(name, str) or not name.strip():
+        raise _wrong(claims, claim, "the name of the user")
+    return name
+
+
+def _expiry_ms(claims: Mapping[str, Any], earliest_ms: int) -> int:
+    expires_ms = time_ms(claims, "exp")
+    if expires_ms is None or expires_ms <= earliest_ms:
+        raise _wrong(claims, "exp", f"an expiration time after {earliest_ms // 1000}")
+    return expires_ms
 
 
 class UnsecuredTokens:
@@ -37,136 +78,108 @@ class UnsecuredTokens:
         self._skew_ms = int(skew_ms)
 
     def __call__(self, text: str) -> Token:
-        parts = text.split(".")
-        if len(parts) != 3 or parts[2]:
-            raise InvalidTokenError("a token with a signature, or none at all")
-        try:
-            header, claims = (json.loads(urlsafe_b64decode(part + "=" * (-len(part) % 4))) for part in parts[:2])
-            algorithm, name = header["alg"], claims[self._principal]
-            expires_ms, issued_ms = _ms(claims["exp"]), _ms(claims.get("iat", 0))
-        except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError) as error:
-            raise InvalidTokenError(f"an invalid token: {error!r}") from None
-        now_ms = self._clock.time_ms()
-        if algorithm != "none" or not isinstance(name, str) or not name:
-            raise InvalidTokenError("a token without principal, or with an algorithm")
-        if now_ms - self._skew_ms >= expires_ms or issued_ms > now_ms + self._skew_ms or expires_ms <= issued_ms:
-            raise InvalidTokenError("a token that has expired, or is from the future")
-        scopes = claims.get(self._scope) or []
-        known = scopes.split() if isinstance(scopes, str) else scopes if isinstance(scopes, list) else ()
-        if any(scope not in known for scope in self._required):
-            raise InvalidTokenError("a token without a required scope", " ".join(self._required))
+        header, claims = decode_token(text)
+        if header.get("alg") != "none" or not text.endswith("."):
+            raise InvalidTokenError("it is signed, but this listener has no validator for signed tokens")
+        name, now_ms = _name(claims, self._principal), self._clock.time_ms()
+        expires_ms, issued_ms = _expiry_ms(claims, now_ms - self._skew_ms), time_ms(claims, "iat") or 0
+        if issued_ms > now_ms + self._skew_ms or expires_ms <= issued_ms:
+            raise _wrong(claims, "iat", "a time in the past, and before exp")
+        scopes = claims.get(self._scope, [])
+        if isinstance(scopes, int | float):
+            raise _wrong(claims, self._scope, "a string or a list")
+        # As in Kafka, a string is a single scope, also with spaces.
+        known = [str(scope).strip() for scope in (scopes if isinstance(scopes, list) else [scopes])]
+        if missing := [scope for scope in self._required if scope not in known]:
+            raise InvalidTokenError(f"the claim {self._scope} lacks {missing[0]}", f"[{', '.join(self._required)}]")
         return Token(name, expires_ms)
 
 
-def _ms(seconds: object) -> int:
-    """A time in a token. Raises TypeError, ValueError, OverflowError."""
-    if not isinstance(seconds, int | float):
-        raise TypeError("a time that is not a number")
-    return round(seconds * 1000)
-
-
 class TokenRules(NamedTuple):
-    """The settings `sasl.oauthbearer.*`."""
+    """The settings `sasl.oauthbearer.*`. Without `audience` or `issuer`, any is accepted."""
 
-    url: str
-    """The key set of the issuer: `https:`, `http:` or `file:`."""
     audience: tuple[str, ...] = ()
     issuer: str | None = None
     skew_s: int = 30
     principal_claim: str = "sub"
-    allows_any_audience: bool = False
+    scope_claim: str = "scope"
     refresh_ms: float = 3_600_000
     retry_ms: float = 100
 
+    def check(self, claims: Mapping[str, Any], now_ms: int) -> Token:
+        """The checks of Kafka's BrokerJwtValidator. Raises InvalidTokenError."""
+        expires_ms = _expiry_ms(claims, now_ms - self.skew_s * 1000)
+        issued_ms, valid_ms = time_ms(claims, "iat"), time_ms(claims, "nbf") or 0
+        if issued_ms is None or not 0 <= issued_ms <= expires_ms:  # it may be in the future
+            raise _wrong(claims, "iat", "a time before exp")
+        if valid_ms > min(now_ms + self.skew_s * 1000, expires_ms):
+            raise _wrong(claims, "nbf", "a time in the past, and before exp")
+        for name in ("iss", "sub", "jti"):
+            if not isinstance(claims.get(name), str | None):
+                raise _wrong(claims, name, "a string")
+        if self.issuer is not None and claims.get("iss") != self.issuer:
+            raise _wrong(claims, "iss", f"the issuer {self.issuer}")
+        if self.audience and not set(_strings(claims, "aud")) & set(self.audience):
+            raise _wrong(claims, "aud", f"the audience {' or '.join(self.audience)}")
+        scopes = [scope.strip() for scope in _strings(claims, self.scope_claim)]
+        if "" in scopes or len(set(scopes)) != len(scopes):
+            raise _wrong(claims, self.scope_claim, "scopes that are neither empty nor repeated")
+        return Token(_name(claims, self.principal_claim).strip(), expires_ms)
+
+
+def _strings(claims: Mapping[str, Any], name: str) -> list[str]:
+    """A claim that is a string or a list of them; empty for other types."""
+    value = claims.get(name)
+    values = value if isinstance(value, list) else [value] if isinstance(value, str) else []
+    if not all(isinstance(each, str) for each in values):
+        raise _wrong(claims, name, "strings")
+    return values
+
 
 class SignedTokens:
-    """Tokens that are signed with a key of the issuer. Its keys are read on a thread."""
+    """Tokens that are signed with a key of the issuer. `read_keys` runs on a thread, and raises ValueError."""
 
-    def __init__(self, clock: Clock, rules: TokenRules, thread: Callable[[], IoThread]) -> None:
-        self._clock, self._rules, self._new_thread = clock, rules, thread
+    def __init__(
+        self, clock: Clock, rules: TokenRules, read_keys: Callable[[], Keys], thread: Callable[[], IoThread]
+    ) -> None:
+        self._clock, self._rules, self._read_keys, self._new_thread = clock, rules, read_keys, thread
         self._thread: IoThread | None = None
-        self._keys: dict[str, Any] = {}
+        self._keys: Keys = []
         self._read_ms = float("-inf")
         self._waiting: list[tuple[str, Reply[Token]]] = []
 
     def __call__(self, text: str) -> Token | Reply[Token]:
-        key = self._key_of(text)
-        age_ms = self._clock.monotonic_ms() - self._read_ms
-        if key is not None and age_ms < self._rules.refresh_ms:
-            return self._validate(text, key)
-        if age_ms < self._rules.retry_ms:
-            raise InvalidTokenError("a token with an unknown key")
+        is_known = key_for(decode_token(text)[0], self._keys) is not None
+        if self._clock.monotonic_ms() - self._read_ms < (self._rules.refresh_ms if is_known else self._rules.retry_ms):
+            return self._validate(text)
         reply: Reply[Token] = Reply()
         self._waiting.append((text, reply))
         if len(self._waiting) == 1:
             self._read()
         return reply
 
-    def _key_of(self, text: str) -> Any:
-        import jwt
-
-        try:
-            key_id = jwt.get_unverified_header(text).get("kid", "")
-        except jwt.InvalidTokenError as error:
-            raise InvalidTokenError(str(error)) from None
-        if not key_id and len(self._keys) == 1:
-            return next(iter(self._keys.values()))
-        return self._keys.get(key_id)
-
-    def _validate(self, text: str, key: Any) -> Token:
-        import jwt
-
-        rules = self._rules
-        try:
-            claims = jwt.decode(
-                text,
-                key.key,
-                algorithms=list(_ALGORITHMS),
-                audience=list(rules.audience) or None,
-                issuer=rules.issuer,
-                leeway=rules.skew_s,
-                options={"require": ["exp", "iat"], "verify_aud": not rules.allows_any_audience, "verify_sub": False},
-            )
-            expires_ms = _ms(claims["exp"])
-        except (jwt.PyJWTError, TypeError, ValueError, OverflowError, RecursionError) as error:
-            raise InvalidTokenError(str(error)) from None
-        name = claims.get(rules.principal_claim)
-        if not isinstance(name, str) or not name.strip():
-            raise InvalidTokenError(f"a token without the claim {rules.principal_claim}")
-        return Token(name, expires_ms)
+    def _validate(self, text: str) -> Token:
+        header, claims = decode_token(text)
+        verify(text, header, self._keys)
+        return self._rules.check(claims, self._clock.time_ms())
 
     def _read(self) -> None:
         if self._thread is None:
             self._thread = self._new_thread()
-        found: list[dict[str, Any]] = []
-        self._thread.submit(lambda: found.append(_key_set(self._rules.url)), lambda error: self._done(found, error))
+        found: list[Keys] = []
+        self._thread.submit(lambda: found.append(self._read_keys()), lambda error: self._done(found, error))
 
-    def _done(self, found: list[dict[str, Any]], error: BaseException | None) -> None:
+    def _done(self, found: list[Keys], error: BaseException | None) -> None:
         if self._thread is not None:
             self._thread.close()  # until the next time, as the end of the node is not known here
         self._read_ms = self._clock.monotonic_ms()
         if found:
             self._keys = found[0]
         else:
-            log.warning("cannot read the keys for OAUTHBEARER from %s: %s", self._rules.url, error)
+            log.warning("cannot read the keys for OAUTHBEARER: %s", error)
         waiting, self._waiting = self._waiting, []
         for text, reply in waiting:
             try:
-                key = self._key_of(text)
-                if key is None:
-                    raise InvalidTokenError("a token with an unknown key")
-                reply.resolve(self._validate(text, key))
+                reply.resolve(self._validate(text))
             except InvalidTokenError as refused:
                 reply.resolve(refused)
-
-
-def _key_set(url: str) -> dict[str, Any]:
-    """By id. Raises OSError, ValueError."""
-    import jwt
-
-    with urllib.request.urlopen(url, timeout=_FETCH_S) as response:
-        content = json.load(response)
-    try:
-        return {key.key_id or "": key for key in jwt.PyJWKSet.from_dict(content).keys}
-    except jwt.PyJWTError as error:
-        raise ValueError(str(error)) from None

@@ -1,4 +1,4 @@
-"""TLS contexts from Kafka's settings. They follow changes of the files while the node runs."""
+"""TLS contexts from Kafka's settings. They follow changes of the stores while the node runs."""
 
 from __future__ import annotations
 
@@ -6,136 +6,168 @@ import logging
 import os
 import ssl
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
+from klamm.server.config.definitions import BROKER, definitions
+from klamm.server.config.listener_settings import CLIENT_AUTH, STORE_KEYS, current_texts
 from klamm.server.config.values import ConfigError
-from klamm.server.security.tls.stores import read_identity, read_trusted
+from klamm.server.security.tls.algorithms import JavaContext
+from klamm.server.security.tls.stores import Identity, StoreSettings, read_identity, read_trusted
 
 if TYPE_CHECKING:
     from klamm.seams import Clock
-    from klamm.server.security.tls.stores import Identity, StoreSettings
+    from klamm.server.broker import Broker
+    from klamm.server.config.listener_settings import ListenerSettings
 
 log = logging.getLogger(__name__)
 
-_VERSIONS: Final = {
-    "TLSv1": ssl.TLSVersion.TLSv1,
-    "TLSv1.1": ssl.TLSVersion.TLSv1_1,
-    "TLSv1.2": ssl.TLSVersion.TLSv1_2,
-    "TLSv1.3": ssl.TLSVersion.TLSv1_3,
-}
 _CLIENT_AUTH: Final = {"required": ssl.CERT_REQUIRED, "requested": ssl.CERT_OPTIONAL, "none": ssl.CERT_NONE}
-_SUITES_OF_13: Final = ("TLS_AES_", "TLS_CHACHA20_")
-_FILES: Final = ("ssl.keystore.location", "ssl.truststore.location")
+_KEY_STORE, _TRUST_STORE = "ssl.keystore.location", "ssl.truststore.location"
 _MEMORY: Final = "/dev/shm"
 """A directory that is never on a disk, where there is one."""
 _CHECK_MS: Final = 1000.0
 
 
-def server_context(settings: StoreSettings) -> ssl.SSLContext:
-    """Raises ConfigError."""
-    identity = read_identity(settings)
-    if identity is None:
-        raise ConfigError("ssl.keystore.location", None, "a key store, as a listener uses TLS")
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.verify_mode = _CLIENT_AUTH[(settings.text("ssl.client.auth") or "none").lower()]
-    _complete(context, settings, identity)
-    return context
+class Stores(NamedTuple):
+    """The content of the key store and the trust store, as it was when they were read. None: not set."""
+
+    settings: StoreSettings
+    identity: Identity | None
+    trusted: list[bytes] | None
+
+    @classmethod
+    def read(cls, settings: StoreSettings) -> Stores:
+        """Raises ConfigError."""
+        return cls(settings, read_identity(settings), read_trusted(settings))
+
+    def server_context(self) -> ssl.SSLContext:
+        """Raises ConfigError."""
+        if self.identity is None:
+            raise ConfigError(self.settings.name(_KEY_STORE), None, "a key store, as a listener uses TLS")
+        context = JavaContext(ssl.PROTOCOL_TLS_SERVER)
+        context.verify_mode = _CLIENT_AUTH[self.settings.get(CLIENT_AUTH)]
+        return self._complete(context)
+
+    def client_context(self) -> ssl.SSLContext:
+        """Raises ConfigError."""
+        context = JavaContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname = bool(self.settings.text("ssl.endpoint.identification.algorithm"))
+        return self._complete(context)
+
+    def _complete(self, context: JavaContext) -> ssl.SSLContext:
+        context.limit(self.settings)
+        if self.identity is not None:
+            self._load(context, self.identity)
+        if context.verify_mode is ssl.CERT_NONE:
+            return context
+        if self.trusted is None:
+            context.load_default_certs()
+            return context
+        name = self.settings.name(_TRUST_STORE if self.settings.text(_TRUST_STORE) else "ssl.truststore.certificates")
+        if not self.trusted:
+            log.warning(
+                "%s: no certificate is trusted; a PKCS12 store needs its password, and entries of keytool -importcert",
+                name,
+            )
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as in Java, an intermediate authority suffices
+        for number, certificate in enumerate(self.trusted, 1):
+            try:
+                context.load_verify_locations(cadata=certificate)
+            except ssl.SSLError:
+                raise ConfigError(name, None, f"a trust store: certificate {number} is damaged") from None
+        return context
+
+    def _load(self, context: ssl.SSLContext, identity: Identity) -> None:
+        """Python reads keys only from files: this one exists for a moment, and only this user can read it."""
+        from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+        key = identity.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+        place = _MEMORY if os.access(_MEMORY, os.W_OK) else None
+        with tempfile.TemporaryDirectory(prefix="klamm-", dir=place) as folder:
+            path = Path(folder, "identity.pem")
+            path.write_bytes(key + b"".join(each.public_bytes(Encoding.PEM) for each in identity.chain))
+            try:
+                context.load_cert_chain(path)
+            except ssl.SSLError as error:
+                name = self.settings.name(_KEY_STORE if self.settings.text(_KEY_STORE) else "ssl.keystore.key")
+                raise ConfigError(name, None, f"a key and certificates that OpenSSL accepts: {error}") from None
 
 
 def client_context(settings: StoreSettings) -> ssl.SSLContext:
-    """For connections to other nodes. Raises ConfigError."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = bool(settings.text("ssl.endpoint.identification.algorithm"))
-    _complete(context, settings, read_identity(settings))
-    return context
-
-
-def _complete(context: ssl.SSLContext, settings: StoreSettings, identity: Identity | None) -> None:
-    if identity is not None:
-        _load(context, identity)
-    trusted = read_trusted(settings)
-    if trusted is None:
-        if context.verify_mode is not ssl.CERT_NONE:
-            context.load_default_certs()
-    else:
-        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as in Java, an intermediate authority suffices
-        for certificate in trusted:
-            context.load_verify_locations(cadata=certificate)
-    versions = [_VERSIONS[name] for name in settings.get("ssl.enabled.protocols") if name in _VERSIONS]
-    if not versions:
-        raise ConfigError("ssl.enabled.protocols", None, f"some of {', '.join(_VERSIONS)}")
-    if listed := settings.get("ssl.cipher.suites"):
-        # As in Java, a version without a suite is not used. Python has no choice among the suites of TLS 1.3.
-        suites = [suite for suite in listed if not suite.strip().startswith(_SUITES_OF_13)]
-        versions = [v for v in versions if (len(suites) < len(listed) if v is ssl.TLSVersion.TLSv1_3 else suites)]
-        if not versions:
-            raise ConfigError("ssl.cipher.suites", ",".join(listed), "suites of the versions in ssl.enabled.protocols")
-    context.minimum_version, context.maximum_version = min(versions), max(versions)
-    if listed and suites:
-        try:
-            context.set_ciphers(":".join(map(openssl_name, suites)))
-        except ssl.SSLError:
-            raise ConfigError("ssl.cipher.suites", ",".join(suites), "suites that OpenSSL has") from None
-
-
-def openssl_name(suite: str) -> str:
-    """`TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384` -> `ECDHE-RSA-AES256-GCM-SHA384`."""
-    name = suite.strip().removeprefix("TLS_").replace("_WITH_", "_")
-    for bits in ("128", "256"):
-        name = name.replace(f"AES_{bits}_CBC_", f"AES{bits}_").replace(f"AES_{bits}_", f"AES{bits}_")
-    name = name.replace("CHACHA20_POLY1305_SHA256", "CHACHA20_POLY1305")
-    return name.removeprefix("RSA_").replace("_", "-")
-
-
-def _load(context: ssl.SSLContext, identity: Identity) -> None:
-    """Python reads keys only from files: these exist for a moment, and only this user can read them."""
-    with tempfile.TemporaryDirectory(prefix="klamm-", dir=_MEMORY if os.access(_MEMORY, os.W_OK) else None) as folder:
-        paths = Path(folder, "chain.pem"), Path(folder, "key.pem")
-        for path, content in zip(paths, (identity.chain, identity.key), strict=True):
-            path.write_bytes(content)
-        try:
-            context.load_cert_chain(*paths)
-        except ssl.SSLError as error:
-            reason = f"a certificate that belongs to its private key: {error.reason}"
-            raise ConfigError("ssl.keystore.location", None, reason) from None
+    """For outgoing connections. Raises ConfigError."""
+    return Stores.read(settings).client_context()
 
 
 class CurrentTls:
-    """The context for new connections. It is replaced when the files with the certificates are."""
+    """The context for new connections. It is replaced when the stores change: their files, or their settings."""
 
     def __init__(
-        self, settings: StoreSettings, clock: Clock, new: Callable[[StoreSettings], ssl.SSLContext] = server_context
+        self, settings: StoreSettings, clock: Clock, new: Callable[[Stores], ssl.SSLContext] = Stores.server_context
     ) -> None:
         """Raises ConfigError."""
         self._settings, self._clock, self._new = settings, clock, new
-        self._context = new(settings)
-        self._checked_ms, self._files = clock.monotonic_ms(), self._signature()
+        self._checked_ms, self._signature = clock.monotonic_ms(), _signature(settings)
+        self._stores = Stores.read(settings)
+        self._context = new(self._stores)
+        self._following: tuple[Broker, ListenerSettings] | None = None
+        self._dynamic: object = None
+
+    def follow(self, broker: Broker, listener: ListenerSettings) -> CurrentTls:
+        """Use the stores of the dynamic settings from now on."""
+        self._following = broker, listener
+        return self
 
     def context(self) -> ssl.SSLContext:
-        now_ms = self._clock.monotonic_ms()
-        if now_ms - self._checked_ms >= _CHECK_MS:
-            self._checked_ms = now_ms
-            if (files := self._signature()) != self._files:
-                self._files = files
-                self._reload()
+        self._update()
         return self._context
 
-    def _reload(self) -> None:
+    @property
+    def stores(self) -> Stores:
+        """Those of `context`."""
+        self._update()
+        return self._stores
+
+    def with_stores_of(self, texts: Mapping[str, str]) -> StoreSettings:
+        """The settings in use, with the stores that the listener has in `texts`."""
+        assert self._following is not None
+        old = self._following[1]
+        new = old._replace(texts=texts)
+        return self._settings._replace(
+            get=lambda key: (new if key.startswith(STORE_KEYS) else old).get(key),
+            name=lambda key: (new if key.startswith(STORE_KEYS) else old).name(key),
+        )
+
+    def _update(self) -> None:
+        now_ms = self._clock.monotonic_ms()
+        if self._following is not None and (dynamic := self._following[0].metadata.image.configs) is not self._dynamic:
+            self._dynamic, self._settings = dynamic, self.with_stores_of(current_texts(self._following[0]))
+        elif now_ms - self._checked_ms < _CHECK_MS:
+            return
+        self._checked_ms = now_ms
+        if (signature := _signature(self._settings)) == self._signature:
+            return
+        self._signature = signature
         try:
-            self._context = self._new(self._settings)
+            stores = Stores.read(self._settings)
+            self._context, self._stores = self._new(stores), stores
             log.info("the certificates have changed")
         except ConfigError as error:
             log.error("cannot use the changed certificates, the old ones stay: %s", error)
 
-    def _signature(self) -> list[tuple[int, int] | None]:
-        """What shows that a file was replaced."""
-        found: list[tuple[int, int] | None] = []
-        for name in _FILES:
-            try:
-                status = os.stat(self._settings.text(name) or "")
-                found.append((status.st_mtime_ns, status.st_ino))
-            except OSError:
-                found.append(None)
-        return found
+
+def store_values(settings: StoreSettings) -> list[object]:
+    return [settings.get(key) for key in definitions(BROKER) if key.startswith(STORE_KEYS)]
+
+
+def _signature(settings: StoreSettings) -> list[object]:
+    """What shows that a store was replaced."""
+    found = store_values(settings)
+    for key in (_KEY_STORE, _TRUST_STORE):
+        try:
+            status = os.stat(settings.text(key) or "")
+            found.append((status.st_mtime_ns, status.st_ino))
+        except (OSError, ValueError):
+            found.append(None)
+    return found

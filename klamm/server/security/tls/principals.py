@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from klamm.server.config.values import ConfigError
+from klamm.server.security.java_regex import JavaPattern
 
 if TYPE_CHECKING:
     from cryptography import x509
 
+log = logging.getLogger(__name__)
+
 _SETTING: Final = "ssl.principal.mapping.rules"
-_RULE: Final = re.compile(r"\s*(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,\s*|$)")
-_JAVA_PARTS: Final = re.compile(r"\\(.)|\$(\d)")
-"""Of a replacement: an escaped character, or a group."""
-_NAMED_GROUP: Final = re.compile(r"\(\?<(?=[a-zA-Z])")
+_RULE: Final = re.compile(r"\s*(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?)|)\s*(?:,\s*|$)")
+_GROUP: Final = re.compile(r"\\.|\$([1-9])")
+"""Of a replacement: an escaped character, or the first digit of a group."""
 _KEYWORDS: Final = {
     "2.5.4.3": "CN",
     "2.5.4.6": "C",
@@ -33,17 +36,17 @@ _SPECIAL: Final = re.compile(r"""[,=+<>#;"\\]|^[ \r]+|[ \r]+$""")
 class Rule(NamedTuple):
     """`pattern` None: the subject as it is."""
 
-    pattern: re.Pattern[str] | None
+    pattern: JavaPattern | None
     replacement: str = ""
     case: str = ""
 
     def apply(self, subject: str) -> str | None:
+        """None if the rule is about other subjects. Raises ValueError if the replacement is not valid."""
         if self.pattern is None:
             return subject
-        found = self.pattern.fullmatch(subject)
-        if found is None:
+        if not self.pattern.matches(subject):
             return None
-        name = found.expand(self.replacement)
+        name = self.pattern.replace(subject, self.replacement)
         return name.lower() if self.case == "L" else name.upper() if self.case == "U" else name
 
 
@@ -57,24 +60,18 @@ def parse_rules(text: str) -> list[Rule]:
         position = found.end()
         if found[1]:
             rules.append(Rule(None))
-            continue
-        try:
-            pattern = re.compile(_NAMED_GROUP.sub("(?P<", found[2]))
-        except re.error as error:
-            raise ConfigError(_SETTING, found[2], f"a regular expression: {error}") from None
-        rules.append(Rule(pattern, _replacement(found[3], pattern.groups), found[4]))
-    return rules or [Rule(None)]
+        elif found[2] is not None:
+            try:
+                pattern = JavaPattern(found[2])
+            except ValueError as error:
+                raise ConfigError(_SETTING, found[2], f"a regular expression: {error}") from None
+            rules.append(Rule(pattern, _replacement(found[3], pattern.group_count), found[4]))
+    return rules
 
 
 def _replacement(text: str, group_count: int) -> str:
-    """Java's form to Python's. As in Kafka, `$2` is a text if the pattern has only one group."""
-
-    def part(found: re.Match[str]) -> str:
-        if found[2] and int(found[2]) <= group_count:
-            return f"\\g<{found[2]}>"
-        return (found[1] or found[0]).replace("\\", "\\\\")
-
-    return _JAVA_PARTS.sub(part, text)
+    """As in Kafka, `$2` is a text if the pattern has only one group."""
+    return _GROUP.sub(lambda part: f"\\{part[0]}" if 0 < group_count < int(part[1] or 0) else part[0], text)
 
 
 def subject_text(name: x509.Name) -> str:
@@ -107,6 +104,11 @@ def principal_of(certificate: bytes, rules: Sequence[Rule]) -> str | None:
 
     subject = subject_text(x509.load_der_x509_certificate(certificate).subject)
     for rule in rules:
-        if (name := rule.apply(subject)) is not None:
-            return f"User:{name}"
+        try:
+            if (name := rule.apply(subject)) is not None:
+                return f"User:{name}"
+        except ValueError as error:
+            log.warning("%s: %s", _SETTING, error)
+            return None  # as in Kafka, later rules do not count
+    log.info("no rule of %s applies to the subject %r", _SETTING, subject)
     return None

@@ -6,7 +6,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from klamm.reply import Reply
-from klamm.server.security.tls.principals import parse_rules, principal_of
+from klamm.server.security.tls.principals import Rule, principal_of
 
 if TYPE_CHECKING:
     from klamm.server.network.connection import Connection
@@ -19,9 +19,8 @@ log = logging.getLogger(__name__)
 class CertificateServer:
     """A `Server` in front of the one that serves requests."""
 
-    def __init__(self, server: Server, mapping_rules: str) -> None:
-        """`mapping_rules`: `ssl.principal.mapping.rules`. Raises ConfigError."""
-        self._server, self._rules = server, parse_rules(mapping_rules)
+    def __init__(self, server: Server, mapping_rules: list[Rule]) -> None:
+        self._server, self._rules = server, mapping_rules
         self.listener_name = server.listener_name
 
     def connected(self, connection: Connection) -> bool:

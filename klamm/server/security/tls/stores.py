@@ -1,162 +1,203 @@
-"""Reads key stores and trust stores: PEM files and texts, PKCS #12, and Java's JKS."""
+"""Reads key stores and trust stores: PEM files and texts, PKCS #12, and Java's JKS and JCEKS."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from klamm.server.config.values import ConfigError
-from klamm.server.security.tls.jks import decrypt_key, is_jks, read_jks
+from klamm.server.config.definitions import BROKER, definitions
+from klamm.server.config.values import ConfigError, parse
+from klamm.server.security.tls.encryption import decrypt
+from klamm.server.security.tls.jks import is_jks, read_jks
+from klamm.server.security.tls.pem import certificates_in, is_pem, open_key, private_key_in
+from klamm.text_files import decode_leniently
 
 if TYPE_CHECKING:
+    from cryptography import x509
+
     from klamm.server.config.broker_config import BrokerConfig
 
-PEM: Final = "PEM"
-PKCS12: Final = "PKCS12"
-JKS: Final = "JKS"
 _KEY, _TRUST = "ssl.keystore", "ssl.truststore"
+_MARKS_OF_TRUST: Final = frozenset({"trusted_key_usage", "local_key_id"})
+"""Attributes in PKCS #12: Java's mark of a trusted certificate, and that of the certificate of a private key."""
+_JAVA_TRUST_STORE: Final = "javax.net.ssl.trustStore"
+_NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 
 
 class StoreSettings(NamedTuple):
-    """Those of one listener or client: a function returns the value of a setting."""
+    """Those of one listener or client. `get` returns the value of a key, `name` the form in which it is set.
+
+    `properties`: Java's system properties.
+    """
 
     get: Callable[[str], Any]
+    name: Callable[[str], str] = str
+    properties: Mapping[str, str] = _NOTHING
 
-    def text(self, name: str) -> str | None:
-        value = self.get(name)
+    def text(self, key: str) -> str | None:
+        value = self.get(key)
         return None if value in (None, "") else str(value)
 
 
-def settings_of(config: BrokerConfig, listener: str = "") -> StoreSettings:
-    return StoreSettings(lambda name: config.get(name, listener))
+def settings_of(config: BrokerConfig, listener: str) -> StoreSettings:
+    """The static ones of a listener."""
+    settings = config.of_listener(listener)
+    return StoreSettings(settings.get, settings.name, config.java_properties)
+
+
+def settings_of_client(texts: Mapping[str, str], properties: Mapping[str, str] = _NOTHING) -> StoreSettings:
+    """`texts`: the settings of a Kafka client, or the options of a login module."""
+    keys = definitions(BROKER)
+    return StoreSettings(
+        lambda key: parse(keys[key], texts[key]) if key in texts else keys[key].default, str, properties
+    )
 
 
 class Identity(NamedTuple):
-    """A private key with its certificates, the own one first; PEM."""
+    """A private key of `cryptography` with its certificates, its own one first."""
 
-    key: bytes
-    """Without a password."""
-    chain: bytes
+    key: Any
+    chain: list[x509.Certificate]
 
 
 def read_identity(settings: StoreSettings) -> Identity | None:
     """None if no key store is set. Raises ConfigError."""
-    password = settings.text("ssl.key.password") or settings.text(f"{_KEY}.password")
-    inline = settings.text(f"{_KEY}.key")
-    if inline is not None:
-        chain = settings.text(f"{_KEY}.certificate.chain")
-        if chain is None:
-            raise ConfigError(f"{_KEY}.certificate.chain", None, f"the certificates of {_KEY}.key")
-        return Identity(_plain_key(f"{_KEY}.key", inline.encode(), password), _unescaped(chain))
-    location = settings.text(f"{_KEY}.location")
-    if location is None:
-        return None
-    name, data = f"{_KEY}.location", _read(f"{_KEY}.location", location)
-    if (settings.text(f"{_KEY}.type") or JKS).upper() == PEM:
-        return Identity(_plain_key(name, data, settings.text("ssl.key.password")), data)
-    store_password = settings.text(f"{_KEY}.password")
+    key_password, store_password = settings.text("ssl.key.password"), settings.text(f"{_KEY}.password")
+    key, location = _text_or_location(settings, f"{_KEY}.key", f"{_KEY}.location")
+    name = settings.name(f"{_KEY}.key" if key else f"{_KEY}.location")
     try:
-        if is_jks(data):
-            return _identity_of_jks(data, store_password, password or "")
-        return _identity_of_pkcs12(data, store_password)
+        if key is not None:
+            private_key = private_key_in(key, key_password or store_password)
+            name = settings.name(f"{_KEY}.certificate.chain")
+            return _identity(private_key, certificates_in(settings.text(f"{_KEY}.certificate.chain") or ""))
+        if location is None:
+            return None
+        data = _read(location, _KEY, settings.text(f"{_KEY}.type"))
+        if isinstance(data, str):
+            return _identity(private_key_in(data, key_password), certificates_in(data))
+        if not is_jks(data):
+            return _identity_of_pkcs12(data, store_password)
+        for entry in read_jks(data, store_password):
+            if entry.key is not None:
+                return _identity(open_key(entry.key, key_password or store_password or ""), entry.chain)
+        raise ValueError("it has no private key")
+    except OSError as error:
+        raise ConfigError(name, location, f"a readable file: {error.strerror}") from None
     except ValueError as error:
-        raise ConfigError(name, location, f"a key store: {error}") from None
+        what = "a private key and its certificates" if location is None else "a key store"
+        raise ConfigError(name, location, f"{what}: {error}") from None
 
 
 def read_trusted(settings: StoreSettings) -> list[bytes] | None:
     """The trusted certificates in DER; None if there is no trust store. Raises ConfigError."""
-    inline = settings.text(f"{_TRUST}.certificates")
-    if inline is not None:
-        return _certificates(f"{_TRUST}.certificates", _unescaped(inline))
-    location = settings.text(f"{_TRUST}.location")
-    if location is None:
-        return None
-    name, data = f"{_TRUST}.location", _read(f"{_TRUST}.location", location)
-    if (settings.text(f"{_TRUST}.type") or JKS).upper() == PEM:
-        return _certificates(name, data)
-    password = settings.text(f"{_TRUST}.password")
+    text, location = _text_or_location(settings, f"{_TRUST}.certificates", f"{_TRUST}.location")
+    name = settings.name(f"{_TRUST}.certificates" if text else f"{_TRUST}.location")
+    password, store_type = settings.text(f"{_TRUST}.password"), settings.text(f"{_TRUST}.type")
+    if text is None and location is None:
+        name, location, store_type = _JAVA_TRUST_STORE, settings.properties.get(_JAVA_TRUST_STORE), None
+        password = settings.properties.get(f"{_JAVA_TRUST_STORE}Password")
     try:
+        data = text if location is None else _read(location, _TRUST, store_type)
+        if data is None:
+            return None
+        if isinstance(data, str):
+            return certificates_in(data)
         if is_jks(data):
             # As in Java, a private key makes its own certificate trusted, but not those that signed it.
             return [entry.chain[0] for entry in read_jks(data, password) if entry.chain]
         return _trusted_of_pkcs12(data, password)
+    except OSError as error:
+        raise ConfigError(name, location, f"a readable file: {error.strerror}") from None
     except ValueError as error:
         raise ConfigError(name, location, f"a trust store: {error}") from None
 
 
-def _read(name: str, location: str) -> bytes:
-    try:
-        return Path(location).read_bytes()
-    except OSError as error:
-        raise ConfigError(name, location, f"a readable file: {error.strerror}") from None
+def _text_or_location(settings: StoreSettings, text_key: str, location_key: str) -> tuple[str | None, str | None]:
+    text, location = settings.text(text_key), settings.text(location_key)
+    if text is not None and location is not None:
+        raise ConfigError(settings.name(location_key), location, f"no value, as {settings.name(text_key)} is set")
+    return text, location
 
 
-def _unescaped(text: str) -> bytes:
-    """A PEM text that was written on one line."""
-    return text.replace("\\n", "\n").encode()
+def _read(location: str, store: str, store_type: str | None) -> str | bytes:
+    """The text of a PEM file, or the bytes of another store. Raises OSError, ValueError."""
+    data = Path(location).read_bytes()
+    text = decode_leniently(data)
+    if not data:
+        raise ValueError("the file is empty")
+    if (store_type or "").upper() != "PEM":
+        if is_pem(text):
+            raise ValueError(f"the file is PEM text, which requires {store}.type=PEM")
+        return data
+    if not is_pem(text) and data.startswith((b"\x30\x82", b"\xfe\xed", b"\xce\xce")):
+        raise ValueError(f"the file is not PEM text: convert it, or set {store}.type to JKS or PKCS12")
+    return text
 
 
-def _plain_key(name: str, data: bytes, password: str | None) -> bytes:
-    """The private key in a PEM text, without its password."""
-    from cryptography.hazmat.primitives.serialization import load_pem_private_key
-
-    text = _unescaped(data.decode("latin-1"))
-    begin = text.find(b"-----BEGIN")
-    while begin >= 0 and b"PRIVATE KEY" not in text[begin : text.find(b"\n", begin) + 1]:
-        begin = text.find(b"-----BEGIN", begin + 1)
-    if begin < 0:
-        raise ConfigError(name, None, "a PEM text with a private key")
-    end = text.find(b"-----END", begin)
-    block = text[begin : text.find(b"\n", end) + 1 or len(text)] if end >= 0 else text[begin:]
-    secret = password.encode() if password and b"ENCRYPTED" in block else None
-    try:
-        return _pem(load_pem_private_key(block, secret))
-    except (ValueError, TypeError) as error:
-        raise ConfigError(name, None, f"a private key that ssl.key.password opens: {error}") from None
-
-
-def _certificates(name: str, data: bytes) -> list[bytes]:
+def _identity(key: Any, chain: list[bytes]) -> Identity:
     from cryptography import x509
-    from cryptography.hazmat.primitives.serialization import Encoding
+    from cryptography.exceptions import UnsupportedAlgorithm
 
     try:
-        return [found.public_bytes(Encoding.DER) for found in x509.load_pem_x509_certificates(data)]
-    except ValueError as error:
-        raise ConfigError(name, None, f"certificates as PEM text: {error}") from None
-
-
-def _identity_of_jks(data: bytes, store_password: str | None, key_password: str) -> Identity:
-    from cryptography import x509
-    from cryptography.hazmat.primitives.serialization import Encoding, load_der_private_key
-
-    for entry in read_jks(data, store_password):
-        if entry.key is not None:
-            key = load_der_private_key(decrypt_key(entry.key, key_password), None)
-            chain = [x509.load_der_x509_certificate(der).public_bytes(Encoding.PEM) for der in entry.chain]
-            return Identity(_pem(key), b"".join(chain))
-    raise ValueError("it has no private key")
+        certificates = [x509.load_der_x509_certificate(der) for der in chain]
+        is_own = [each.public_key() == key.public_key() for each in certificates]
+    except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion) as error:
+        raise ValueError(f"a certificate is damaged: {error}") from None
+    if True not in is_own:
+        raise ValueError("no certificate belongs to the private key")
+    if not is_own[0]:
+        raise ValueError(f"the certificate of the private key must be the first, not number {is_own.index(True) + 1}")
+    return Identity(key, certificates)
 
 
 def _identity_of_pkcs12(data: bytes, password: str | None) -> Identity:
-    from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
-
-    found = pkcs12.load_pkcs12(data, None if password is None else password.encode())
-    if found.key is None or found.cert is None:
+    found = _open_pkcs12(data, password)
+    if found.key is None:
         raise ValueError("it has no private key")
-    chain = [found.cert, *found.additional_certs]
-    return Identity(_pem(found.key), b"".join(each.certificate.public_bytes(Encoding.PEM) for each in chain))
+    if found.cert is None:
+        raise ValueError("no certificate belongs to the private key")
+    return Identity(found.key, [each.certificate for each in (found.cert, *found.additional_certs)])
+
+
+def _open_pkcs12(data: bytes, password: str | None) -> Any:
+    from cryptography.hazmat.primitives.serialization import pkcs12
+
+    _safes(data)
+    try:
+        return pkcs12.load_pkcs12(data, None if password is None else password.encode())
+    except ValueError:
+        raise ValueError(f"the password is {'wrong' if password else 'not set'}, or the store is damaged") from None
+
+
+def _safes(data: bytes) -> list[Any]:
+    """The parts of a PKCS #12 file, each with several entries."""
+    from asn1crypto.pkcs12 import Pfx
+
+    try:
+        return list(Pfx.load(data).authenticated_safe)
+    except (ValueError, TypeError, KeyError):
+        raise ValueError("the file is damaged, or not of the type JKS, JCEKS or PKCS12") from None
 
 
 def _trusted_of_pkcs12(data: bytes, password: str | None) -> list[bytes]:
-    from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
+    """As in Java: only marked certificates, and without the password only those that are not encrypted."""
+    from asn1crypto.pkcs12 import SafeContents
 
-    found = pkcs12.load_pkcs12(data, None if password is None else password.encode())
-    chain = [*([found.cert] if found.cert is not None else []), *found.additional_certs]
-    return [each.certificate.public_bytes(Encoding.DER) for each in chain]
-
-
-def _pem(key: Any) -> bytes:
-    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-
-    return bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
+    if password is not None:
+        _open_pkcs12(data, password)
+    bags = []
+    for safe in _safes(data):
+        if safe["content_type"].native == "data":
+            bags += SafeContents.load(safe["content"].native)
+        elif password is not None:
+            info = safe["content"]["encrypted_content_info"]
+            encrypted = info["encrypted_content"].native
+            bags += SafeContents.load(decrypt(info["content_encryption_algorithm"], encrypted, password))
+    return [
+        bytes(bag["bag_value"]["cert_value"])
+        for bag in bags
+        if bag["bag_id"].native == "cert_bag"
+        and any(attribute["type"].native in _MARKS_OF_TRUST for attribute in bag["bag_attributes"] or ())
+    ]

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from klamm.cli.token_login import TokenLogin
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.server.config.values import ConfigError
+from klamm.server.security.sasl.token_login import TokenLogin
 from tests.server.security.test_sasl_listener import Client, broker
 
 SETTINGS = {

@@ -1,0 +1,136 @@
+"""Looks up the settings of TLS and SASL for a listener, in the forms that Kafka reads for each of them.
+
+A setting can have three forms, of which the first one that is set applies: `listener.name.NAME.MECHANISM.KEY`,
+`listener.name.NAME.KEY` and `KEY`. NAME and MECHANISM are in lower case.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from klamm.server.config.definitions import BROKER, broker_key, definitions
+from klamm.server.config.keys import ConfigKey
+from klamm.server.config.values import ConfigError, parse
+
+if TYPE_CHECKING:
+    from klamm.server.broker import Broker
+    from klamm.server.config.broker_config import BrokerConfig
+
+OAUTHBEARER: Final = "OAUTHBEARER"
+CLIENT_AUTH: Final = "ssl.client.auth"
+JAAS_CONFIG: Final = "sasl.jaas.config"
+SERVER_HANDLER: Final = "sasl.server.callback.handler.class"
+LOGIN_HANDLER: Final = "sasl.login.callback.handler.class"
+STORE_KEYS: Final = ("ssl.keystore.", "ssl.key.password", "ssl.truststore.")
+"""The prefixes of the keys that can be changed for an open listener."""
+
+_PREFIX: Final = "listener.name."
+_REAUTH: Final = "connections.max.reauth.ms"
+_SECURITY: Final = (
+    "ssl.", "sasl.", "principal.", "security.", "delegation.", "connection.failed.authentication.", _REAUTH,
+)  # fmt: skip
+_OF_NODE: Final = ("sasl.mechanism.", "security.inter.", "delegation.", "connection.")
+_OF_MECHANISM: Final = (JAAS_CONFIG, SERVER_HANDLER, LOGIN_HANDLER, "sasl.login.class")
+_OF_TOKENS: Final = ("sasl.oauthbearer.", "sasl.login.connect.", "sasl.login.read.", "sasl.login.retry.")
+
+
+class ListenerSettings(NamedTuple):
+    """The settings of one listener, or of one of its SASL mechanisms. `texts`: all unparsed settings of the node."""
+
+    texts: Mapping[str, str]
+    listener: str
+    protocol: str
+    mechanism: str = ""
+
+    def of(self, mechanism: str) -> ListenerSettings:
+        return self._replace(mechanism=mechanism)
+
+    def forms(self, key: str) -> tuple[str, ...]:
+        """The names under which Kafka reads `key`, in the order of precedence."""
+        prefix = f"{_PREFIX}{self.listener.lower()}."
+        of_listener, of_mechanism = f"{prefix}{key}", f"{prefix}{self.mechanism.lower()}.{key}"
+        if key.startswith(_OF_NODE):
+            return (key,)
+        if key == CLIENT_AUTH and self.protocol == "SASL_SSL":
+            return (of_listener,)
+        if key in _OF_MECHANISM:
+            return (of_mechanism,) if self.mechanism else ()
+        if (self.mechanism and key == _REAUTH) or (self.mechanism == OAUTHBEARER and key.startswith(_OF_TOKENS)):
+            return of_mechanism, of_listener, key
+        return of_listener, key
+
+    def name(self, key: str) -> str:
+        """The name under which `key` is set, else its shortest form."""
+        forms = self.forms(key)
+        if key == SERVER_HANDLER and self.mechanism == OAUTHBEARER:
+            # Kafka ignores these forms, and then accepts unsecured tokens from anyone.
+            candidates = (*forms, f"{_PREFIX}{self.listener.lower()}.{key}", key)
+        else:
+            candidates = forms
+        return next((name for name in candidates if name in self.texts), forms[-1] if forms else "")
+
+    def get(self, key: str) -> Any:
+        """The parsed value, or the default. Raises ConfigError."""
+        name, definition = self.name(key), definitions(BROKER)[key]
+        if name not in self.texts:
+            return definition.default
+        try:
+            return parse(definition, self.texts[name])
+        except ConfigError as error:
+            raise ConfigError(name, error.value, error.expected, sent=error.sent) from None
+
+    def with_mechanisms(self) -> list[ListenerSettings]:
+        """These settings, and those of each enabled mechanism."""
+        enabled = self.get("sasl.enabled.mechanisms") if self.protocol.startswith("SASL_") else ()
+        return [self, *map(self.of, enabled)]
+
+
+def current_texts(broker: Broker) -> Mapping[str, str]:
+    """The unparsed settings of a running node, with the dynamic ones."""
+    from klamm.metadata.image.image import BROKER_RESOURCE
+
+    layers = broker.settings.layers(broker.metadata.image, BROKER_RESOURCE, "")
+    return {**layers.static, **layers.dynamic_default, **layers.dynamic_broker}
+
+
+def prefixed_key(name: str) -> ConfigKey | None:
+    """The key of a broker setting in any form. `broker_key` only knows the forms that DescribeConfigs knows."""
+    key = broker_key(name)
+    if key is None and name.startswith(_PREFIX):
+        key = definitions(BROKER).get(name.split(".", 4)[-1])
+    return key
+
+
+def security_key(name: str) -> str | None:
+    """The key of a setting of TLS or SASL in any form, None for other settings."""
+    key = prefixed_key(name)
+    return key.name if key is not None and key.name.startswith(_SECURITY) else None
+
+
+def ignored_forms(config: BrokerConfig) -> Iterator[str]:
+    """A warning for each setting of TLS or SASL in a form that Kafka does not read."""
+    given = {name: key for name in config.static if (key := security_key(name)) is not None}
+    if not given:
+        return
+    listeners = config.listeners
+    names = {*(each.name for each in listeners.broker), *listeners.controller_names, listeners.inter_broker}
+    scopes = [scope for name in sorted(names) for scope in config.of_listener(name).with_mechanisms()]
+    if listeners.controller_names:
+        mechanism = config.string("sasl.mechanism.controller.protocol")
+        scopes.append(config.of_listener(listeners.controller_names[0]).of(mechanism))
+    if config.get(CLIENT_AUTH) != "none":
+        for scope in scopes:
+            if scope.protocol == "SASL_SSL" and not scope.mechanism and scope.name(CLIENT_AUTH) not in config.static:
+                yield f"{CLIENT_AUTH} does not apply to SASL_SSL, as in Kafka: set {scope.name(CLIENT_AUTH)} for that"
+    for name, key in sorted(given.items()):
+        if (name == key and key not in _OF_MECHANISM) or any(name in scope.forms(key) for scope in scopes):
+            continue
+        forms = dict.fromkeys(form for scope in scopes if scope.protocol != "PLAINTEXT" for form in scope.forms(key))
+        if any(scope.name(key) == name for scope in scopes):
+            right = " or ".join(form for form in forms if f".{OAUTHBEARER.lower()}." in form)
+            yield f"{name} applies here, but Kafka ignores it and accepts unsecured tokens: use {right}"
+        elif forms:
+            yield f"{name} has no effect, as in Kafka: this node reads only {', '.join(forms)}"
+        else:
+            yield f"{name} has no effect, as in Kafka: no listener of this node uses it"

@@ -1,0 +1,32 @@
+"""Java's system properties: the options `-Dname=value` in KAFKA_OPTS. JAAS files refer to them as `${name}`."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping
+from typing import Final
+
+_REFERENCE: Final = r"\$\{\{.*?(?:\}\}|\Z)|\$\{([^}]*)\}"
+_NOT_APPLIED: Final = (
+    "jdk.tls.", "com.sun.net.ssl.", "com.sun.security.enableCRLDP", "java.security.properties", "java.security.krb5.",
+)  # fmt: skip
+"""The prefixes of properties that restrict Java's TLS and Kerberos."""
+
+
+def system_properties(environ: Mapping[str, str]) -> dict[str, str]:
+    """Those of a JVM that Kafka's scripts start. They split the variable at white space, also inside quotes."""
+    options = (word[2:].partition("=") for word in environ.get("KAFKA_OPTS", "").split() if word.startswith("-D"))
+    own = {"/": os.sep, "file.separator": os.sep, "user.home": environ.get("HOME"), "user.dir": environ.get("PWD")}
+    return {name: value for name, value in own.items() if value} | {name: value for name, _, value in options}
+
+
+def expand(text: str, properties: Mapping[str, str]) -> str:
+    """Replace `${name}`, but not `${{name}}`. Raises KeyError for a property that is not set."""
+    return re.sub(_REFERENCE, lambda found: found[0] if found[1] is None else properties[found[1]], text, flags=re.S)
+
+
+def not_applied(properties: Mapping[str, str]) -> str | None:
+    """The warning for properties of Java's TLS and Kerberos."""
+    names = sorted(name for name in properties if name.startswith(_NOT_APPLIED))
+    return f"{', '.join(names)} (KAFKA_OPTS): no effect, as klamm uses OpenSSL and MIT Kerberos" if names else None

@@ -1,0 +1,58 @@
+"""Reads from the addresses of a token issuer: its key set, or a token."""
+
+from __future__ import annotations
+
+import urllib.error
+import urllib.request
+from collections.abc import Mapping
+from http.client import HTTPException
+from pathlib import Path
+from typing import Final
+from urllib.parse import unquote
+
+from klamm.server.config.values import ConfigError, split_list
+from klamm.text_files import decode_leniently
+
+_TIMEOUT_S: Final = 10.0
+_RESPONSE_BYTES_MAX: Final = 1 << 22
+_ALLOWED_URLS: Final = "org.apache.kafka.sasl.oauthbearer.allowed.urls"
+
+
+class Issuer:
+    """One URL: `https:`, `http:` or `file:`."""
+
+    def __init__(self, setting: str, url: str, options: Mapping[str, str], properties: Mapping[str, str]) -> None:
+        """`options`: those of the login module, whose `ssl.*` apply to HTTPS. `properties`: Java's system properties.
+
+        Raises ConfigError for `setting`.
+        """
+        self.url, self._tls = url, None
+        scheme = url.partition(":")[0].lower()
+        self.is_file = scheme == "file"
+        if scheme not in ("http", "https", "file"):
+            raise ConfigError(setting, url, "a URL that begins with https:, http: or file:")
+        if _ALLOWED_URLS in properties and url not in split_list(properties[_ALLOWED_URLS]):
+            raise ConfigError(setting, url, f"one of the URLs of -D{_ALLOWED_URLS} in KAFKA_OPTS")
+        if scheme == "https":
+            from klamm.server.security.tls.context import client_context
+            from klamm.server.security.tls.stores import settings_of_client
+
+            # Java's HTTPS client checks the name of the host, whatever the options say.
+            options = {**options, "ssl.endpoint.identification.algorithm": "https"}
+            self._tls = client_context(settings_of_client(options, properties))
+
+    def read(self, form: bytes | None = None, headers: Mapping[str, str] | None = None) -> str:
+        """The file, or the response to a GET, or to a POST of `form`. It blocks. Raises ValueError."""
+        try:
+            if self.is_file:
+                path = self.url[len("file:") :].removeprefix("//localhost").removeprefix("//")
+                return decode_leniently(Path(unquote(path)).read_bytes())
+            request = urllib.request.Request(self.url, form, {"Accept": "application/json", **(headers or {})})
+            with urllib.request.urlopen(request, timeout=_TIMEOUT_S, context=self._tls) as response:
+                return decode_leniently(response.read(_RESPONSE_BYTES_MAX))
+        except urllib.error.HTTPError as error:
+            with error:
+                reason = f"{error.code} {error.read(500).decode('utf-8', 'replace')}".strip()
+        except (OSError, ValueError, HTTPException) as error:
+            reason = str(error)
+        raise ValueError(f"{self.url}: {reason}")

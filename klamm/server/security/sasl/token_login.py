@@ -1,0 +1,142 @@
+"""The client side of SASL/OAUTHBEARER, for commands and nodes: gets a token in the ways of Kafka's clients.
+
+The token comes from the issuer (client credentials grant, RFC 6749) or a file. For tests it is made here, unsecured.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from base64 import b64encode, urlsafe_b64encode
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import quote_plus, urlencode
+
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.sasl_login import choose, send
+from klamm.seams import StoppedClock
+from klamm.server.config.values import ConfigError
+from klamm.server.security.sasl.issuer import Issuer
+from klamm.server.security.sasl.oauthbearer import InvalidTokenError
+from klamm.server.security.sasl.token_validation import decode_token, time_ms
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from klamm.sasl_login import Ask
+    from klamm.seams import Clock
+
+URL: Final = "sasl.oauthbearer.token.endpoint.url"
+_JAAS: Final = "sasl.jaas.config"
+_ID, _SECRET = "sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.credentials.client.secret"
+_SCOPE: Final = "sasl.oauthbearer.scope"
+KEYS: Final = (URL, _ID, _SECRET, _SCOPE)
+"""The settings of a login that brokers have."""
+_RENEW_AFTER: Final = 0.8
+"""The part of its lifetime after which a node replaces its token."""
+
+
+class TokenLogin:
+    """`settings` are those of a Kafka client, `options` those of its login module.
+
+    With a `clock` it is the login of a node, which keeps its token and gets a new one on a thread. Commands block.
+    """
+
+    def __init__(
+        self,
+        settings: Mapping[str, str],
+        options: Mapping[str, str],
+        properties: Mapping[str, str] | None = None,
+        clock: Clock | None = None,
+    ) -> None:
+        """`properties`: Java's system properties. Raises ConfigError."""
+        self._settings, self._options, self._clock = settings, options, clock
+        self._issuer = Issuer(URL, settings[URL], options, properties or {}) if settings.get(URL) else None
+        self._token, self._renew_ms = "", 0.0
+        if self._issuer is None:
+            principal = options.get("unsecuredLoginPrincipalClaimName", "").strip() or "sub"
+            if f"unsecuredLoginStringClaim_{principal}" not in options:
+                expected = f"the address of the token issuer, or a file: URL, or unsecuredLoginStringClaim_{principal}"
+                raise ConfigError(URL, None, expected)
+            try:
+                _unsecured(options, 0)
+            except ValueError:
+                raise ConfigError(_JAAS, None, "numbers for unsecuredLoginLifetimeSeconds and NumberClaims") from None
+        elif not self._issuer.is_file and not all(self._credentials):
+            raise ConfigError(_JAAS, None, f"a login module with clientId and clientSecret, or {_ID} and {_SECRET}")
+
+    async def authenticate(self, ask: Ask) -> int:
+        """Authenticate a connection. Returns for how many ms, 0 for ever. Raises KafkaError."""
+        token = await self.token()
+        prefix = "unsecuredLoginExtension_" if self._issuer is None else "extension_"
+        extensions = "".join(
+            f"{name.removeprefix(prefix)}={value}\x01"
+            for name, value in self._options.items()
+            if name.startswith(prefix)
+        )
+        await choose(ask, "OAUTHBEARER")
+        response = await send(ask, f"n,,\x01auth=Bearer {token}\x01{extensions}\x01".encode())
+        if response.auth_bytes:  # why the token is refused; the server fails once it knows that this has arrived
+            self._renew_ms = 0
+            response = await send(ask, b"\x01")
+        return int(response.session_lifetime_ms)
+
+    async def token(self) -> str:
+        """A token that has not expired. Raises KafkaError."""
+        now_ms = (self._clock or StoppedClock()).time_ms()
+        if self._issuer is None:
+            return _unsecured(self._options, now_ms // 1000)
+        if self._clock is None:
+            return self._requested(self._issuer)
+        if now_ms >= self._renew_ms:
+            self._token = await asyncio.to_thread(self._requested, self._issuer)
+            try:
+                expires_ms = time_ms(decode_token(self._token)[1], "exp") or now_ms
+            except InvalidTokenError:
+                expires_ms = now_ms
+            self._renew_ms = now_ms + (expires_ms - now_ms) * _RENEW_AFTER
+        return self._token
+
+    @property
+    def _credentials(self) -> tuple[str, str]:
+        settings, options = self._settings, self._options
+        return (
+            settings.get(_ID) or options.get("clientId", ""),
+            settings.get(_SECRET) or options.get("clientSecret", ""),
+        )
+
+    def _requested(self, issuer: Issuer) -> str:
+        """Ask the issuer. Raises KafkaError."""
+        client, secret = self._credentials
+        if self._settings.get("sasl.oauthbearer.header.urlencode", "").lower() == "true":
+            client, secret = quote_plus(client), quote_plus(secret)
+        form = {"grant_type": "client_credentials"}
+        if scope := self._settings.get(_SCOPE) or self._options.get("scope", ""):
+            form["scope"] = scope
+        headers = {"Authorization": f"Basic {b64encode(f'{client}:{secret}'.encode()).decode()}"}
+        try:
+            text = issuer.read(urlencode(form).encode(), headers)
+        except ValueError as error:
+            raise KafkaError(errors.SASL_AUTHENTICATION_FAILED, f"no token from {error}") from None
+        try:
+            token = text.strip() if issuer.is_file else json.loads(text)["access_token"]
+        except (ValueError, KeyError, TypeError):
+            token = None
+        if not isinstance(token, str) or not token:
+            raise KafkaError(errors.SASL_AUTHENTICATION_FAILED, f"no token from {issuer.url}: it has no access_token")
+        return token
+
+
+def _unsecured(options: Mapping[str, str], now_s: int) -> str:
+    """A token without a signature, with the claims of the login module."""
+    claims: dict[str, Any] = {"iat": now_s, "exp": now_s + int(options.get("unsecuredLoginLifetimeSeconds", "3600"))}
+    for name, value in options.items():
+        kind, _, claim = name.partition("Claim_")
+        if kind == "unsecuredLoginString":
+            claims[claim] = value
+        elif kind == "unsecuredLoginNumber":
+            claims[claim] = float(value)
+        elif kind == "unsecuredLoginList" and value:
+            claims[claim] = value[1:].split(value[0])  # the first character separates the others
+    parts = (urlsafe_b64encode(json.dumps(part).encode()).decode().rstrip("=") for part in ({"alg": "none"}, claims))
+    return f"{'.'.join(parts)}."

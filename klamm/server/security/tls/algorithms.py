@@ -1,0 +1,112 @@
+"""Limits a TLS context to the versions, cipher suites and certificates that Java accepts with the same settings."""
+
+from __future__ import annotations
+
+import ssl
+import sys
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.server.config.values import ConfigError
+
+if TYPE_CHECKING:
+    from klamm.server.security.tls.stores import StoreSettings
+
+_PROTOCOLS, _SUITES = "ssl.enabled.protocols", "ssl.cipher.suites"
+_VERSIONS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
+"""Java has disabled the older ones."""
+_SUITES_OF_13: Final = ("TLS_AES_", "TLS_CHACHA20_")
+_KEY_BITS_MIN: Final = {"rsa": 1024, "dsa": 1024, "ec": 224}
+_BROKEN_HASHES: Final = ("md2", "md4", "md5")
+
+
+class _Checked:
+    """Ends a handshake that OpenSSL has accepted, but Java would refuse."""
+
+    def do_handshake(self: Any, *arguments: Any) -> None:
+        super().do_handshake(*arguments)  # type: ignore[misc]
+        allowed = self.context.suites_of_13
+        if allowed and self.version() == "TLSv1.3" and self.cipher()[0] not in allowed:
+            raise ssl.SSLError(0, f"the cipher suite {self.cipher()[0]} is not in {_SUITES}")
+        if self.context.verify_mode is not ssl.CERT_NONE:
+            # The method is public since Python 3.13.
+            _check_strength([each.public_bytes() for each in self._sslobj.get_verified_chain() or ()])
+
+
+class _CheckedObject(_Checked, ssl.SSLObject):
+    pass
+
+
+class _CheckedSocket(_Checked, ssl.SSLSocket):
+    pass
+
+
+class JavaContext(ssl.SSLContext):
+    """Java accepts SHA-1 in certificates. OpenSSL only does at its security level 0, which has no limits at all."""
+
+    sslobject_class, sslsocket_class = _CheckedObject, _CheckedSocket
+    suites_of_13: tuple[str, ...] = ()
+
+    def limit(self, settings: StoreSettings) -> None:
+        """Raises ConfigError."""
+        names, listed = settings.get(_PROTOCOLS), settings.get(_SUITES)
+        if not names:  # Java's defaults: `ssl.protocol` only limits clients
+            is_limited = self.protocol == ssl.PROTOCOL_TLS_CLIENT and settings.get("ssl.protocol") == "TLSv1.2"
+            names = ("TLSv1.2",) if is_limited else tuple(_VERSIONS)
+        versions = [_VERSIONS[name] for name in names if name in _VERSIONS]
+        if not versions:
+            raise ConfigError(settings.name(_PROTOCOLS), ",".join(names), f"some of {', '.join(_VERSIONS)}")
+        self.suites_of_13 = tuple(suite for suite in listed if suite.startswith(_SUITES_OF_13))
+        suites = [openssl_name(suite) for suite in listed if suite not in self.suites_of_13]
+        if listed:  # as in Java, a version without a suite is not used
+            versions = [each for each in versions if (self.suites_of_13 if each is ssl.TLSVersion.TLSv1_3 else suites)]
+            if not versions:
+                raise ConfigError(settings.name(_SUITES), ",".join(listed), f"suites of the versions in {_PROTOCOLS}")
+        self.minimum_version, self.maximum_version = min(versions), max(versions)
+        suites = suites or [each["name"] for each in self.get_ciphers() if each["protocol"] != "TLSv1.3"]
+        try:
+            self.set_ciphers(":".join([*suites, "!aNULL", "!eNULL", "@SECLEVEL=0"]))
+        except ssl.SSLError:
+            raise ConfigError(settings.name(_SUITES), ",".join(listed), "suites that OpenSSL has") from None
+        if self.suites_of_13:
+            self._offer(":".join(self.suites_of_13))
+
+    def _offer(self, suites_of_13: str) -> None:
+        """Python has no method for the suites of TLS 1.3 before 3.15, so this calls OpenSSL's function.
+
+        Where that is not possible, all suites are offered, and a handshake that chooses another one is refused.
+        """
+        if hasattr(self, "set_ciphersuites"):
+            self.set_ciphersuites(suites_of_13)
+        elif sys.implementation.name == "cpython":
+            import _ssl
+            import ctypes
+
+            function = getattr(ctypes.CDLL(getattr(_ssl, "__file__", None)), "SSL_CTX_set_ciphersuites", None)
+            if function is not None:
+                # The SSL_CTX is the first field of the object.
+                function(ctypes.c_void_p.from_address(id(self) + object.__basicsize__), suites_of_13.encode())
+
+
+def openssl_name(suite: str) -> str:
+    """`TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384` -> `ECDHE-RSA-AES256-GCM-SHA384`."""
+    name = suite.removeprefix("TLS_").replace("_WITH_", "_")
+    for bits in ("128", "256"):
+        name = name.replace(f"AES_{bits}_CBC_", f"AES{bits}_").replace(f"AES_{bits}_", f"AES{bits}_")
+    name = name.replace("CHACHA20_POLY1305_SHA256", "CHACHA20_POLY1305")
+    return name.removeprefix("RSA_").replace("_", "-")
+
+
+def _check_strength(chain: list[str]) -> None:
+    """The defaults of jdk.certpath.disabledAlgorithms. `chain`: PEM, up to the trusted certificate. Raises OSError."""
+    from asn1crypto.x509 import Certificate
+
+    for number, text in enumerate(chain, 1):
+        certificate = Certificate.load(ssl.PEM_cert_to_DER_cert(text))
+        signature, key = certificate["signature_algorithm"]["algorithm"].native, certificate.public_key
+        if number < len(chain) and signature.startswith(_BROKEN_HASHES):
+            weakness = f"is signed with {signature}"
+        elif (bits := _KEY_BITS_MIN.get(key.algorithm)) and key.bit_size < bits:
+            weakness = f"has a key of {key.bit_size} bits, less than {bits}"
+        else:
+            continue
+        raise ssl.SSLError(0, f"the certificate of {certificate.subject.human_friendly!r} {weakness}")

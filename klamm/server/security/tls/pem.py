@@ -1,0 +1,92 @@
+"""Reads keys and certificates from PEM texts. As in Kafka, any white space can stand for the ends of lines."""
+
+from __future__ import annotations
+
+import binascii
+import re
+from base64 import b64decode, encodebytes
+from collections.abc import Iterator
+from typing import Any, Final
+
+from klamm.server.security.tls.encryption import WrongPasswordError, decrypt_key
+
+_BLOCK: Final = re.compile(r"-BEGIN\s*([A-Z0-9\s]*)-+(.*?)(?:(-END)|(?=-BEGIN)|\Z)", re.DOTALL)
+_OPENSSL_HEADERS: Final = re.compile(r"Proc-Type:\s*4,ENCRYPTED\s+DEK-Info:\s*(\S+)")
+_NOT_DATA: Final = re.compile(r"^[^\r\n:]*:[^\r\n]*|\s+", re.MULTILINE)
+
+
+def is_pem(text: str) -> bool:
+    return _BLOCK.search(text) is not None
+
+
+def certificates_in(text: str) -> list[bytes]:
+    """In DER. Raises ValueError."""
+    from asn1crypto.parser import peek
+
+    try:
+        # OpenSSL's TRUSTED CERTIFICATE has more data after the certificate.
+        found = [der[: peek(der)] for _, _, der in _blocks(text, "CERTIFICATE")]
+    except ValueError as error:
+        raise ValueError(f"a certificate is damaged: {error}") from None
+    if not found:
+        raise ValueError("it has no line BEGIN CERTIFICATE")
+    return found
+
+
+def private_key_in(text: str, password: str | None) -> Any:
+    """The first private key. Raises ValueError, without a part of the text."""
+    from cryptography.exceptions import UnsupportedAlgorithm
+    from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
+    try:
+        label, cipher, der = next(_blocks(text, "PRIVATE KEY"))
+    except StopIteration:
+        raise ValueError("it has no line BEGIN PRIVATE KEY") from None
+    except ValueError as error:
+        raise ValueError(f"the private key is damaged: {error}") from None
+    is_encrypted = bool(cipher) or label.startswith("ENCRYPTED")
+    if is_encrypted and not password:
+        raise ValueError("the private key is encrypted, and ssl.key.password is not set")
+    headers = f"Proc-Type: 4,ENCRYPTED\nDEK-Info: {cipher}\n\n" if cipher else ""
+    clean = f"-----BEGIN {label}-----\n{headers}{encodebytes(der).decode()}-----END {label}-----\n"
+    try:
+        return load_pem_private_key(clean.encode(), password.encode() if is_encrypted and password else None)
+    except (ValueError, TypeError, UnsupportedAlgorithm):
+        if not is_encrypted or not password:
+            raise ValueError("the private key is damaged, or of an unknown type") from None
+        if cipher:
+            raise ValueError("ssl.key.password does not open the private key") from None
+    return open_key(der, password)
+
+
+def open_key(encrypted: bytes, password: str) -> Any:
+    """The private key of an EncryptedPrivateKeyInfo. Raises ValueError."""
+    from cryptography.exceptions import UnsupportedAlgorithm
+    from cryptography.hazmat.primitives.serialization import load_der_private_key
+
+    wrong = ValueError("ssl.key.password does not open the private key")
+    try:
+        plain = decrypt_key(encrypted, password)
+    except WrongPasswordError:
+        raise wrong from None
+    try:
+        return load_der_private_key(plain, None)
+    except (ValueError, UnsupportedAlgorithm):  # a wrong password can give a valid padding
+        raise wrong from None
+
+
+def _blocks(text: str, kind: str) -> Iterator[tuple[str, str, bytes]]:
+    """The label, the cipher of OpenSSL's old format, and the data of each block of a kind. Raises ValueError."""
+    for block in _BLOCK.finditer(text.replace("\\r", "\r").replace("\\n", "\n")):  # a text that is on one line
+        label = " ".join(block[1].split())
+        if not label.endswith(kind):
+            continue
+        if not block[3]:
+            raise ValueError(f"the line END {label} is missing")
+        headers = _OPENSSL_HEADERS.search(block[2])
+        data = _NOT_DATA.sub("", block[2][headers.end() if headers else 0 :]).rstrip("-")
+        try:
+            der = b64decode(data + "=" * (-len(data) % 4), validate=True)
+        except (binascii.Error, ValueError):
+            raise ValueError("it is not in base64") from None
+        yield label, headers[1] if headers else "", der

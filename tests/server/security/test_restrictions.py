@@ -1,0 +1,33 @@
+"""The table of compat/security/restrictions.py, which Kafka passes, with a node in this process."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from compat.ports import free_port
+from compat.security.restricted import Restricted
+from klamm.log.memory_disk import MemoryDisk
+from klamm.server.config.broker_config import BrokerConfig
+from klamm.server.node import Node
+
+
+@pytest.mark.parametrize("is_alone", [True, False], ids=["alone", "prefixed"])
+def test_clients_are_refused_and_served_as_by_kafka(credentials, is_alone):
+    restricted = Restricted(credentials, free_port(), free_port(), is_alone=is_alone)
+    environ = {"KAFKA_OPTS": " ".join(restricted.java_options)}
+
+    async def run():
+        node = Node(
+            BrokerConfig.load(profile="test", overrides=restricted.settings, environ=environ), disk=MemoryDisk()
+        )
+        await node.start()
+        try:
+            return await asyncio.to_thread(restricted.differences)
+        finally:
+            await node.stop()
+
+    count, differences = asyncio.run(run())
+    assert count > 30
+    assert differences == []
