@@ -25,8 +25,9 @@ def parse_credential(text: str, new_salt: Callable[[], bytes]) -> UserScramCrede
         if not equals:
             raise ValueError(f"a part of the credential for {name} is not of the form name=value")
         parts[key.strip()] = value[1:-1] if len(value) > 1 and value[0] == value[-1] == '"' else value
-    if unknown := parts.keys() - {"name", "password", "saltedpassword", "salt", "iterations"}:
-        raise ValueError(f"unknown parts of a SCRAM credential: {', '.join(sorted(unknown))}")
+    known = ("name", "password", "saltedpassword", "salt", "iterations")
+    if parts.keys() - known:  # they can be the rest of a password with a comma
+        raise ValueError(f"unknown parts of a SCRAM credential; expected only {', '.join(known)}")
     if not parts.get("name"):
         raise ValueError("a SCRAM credential needs a name")
     iterations = int(parts.get("iterations", ITERATIONS_MIN))

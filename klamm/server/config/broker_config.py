@@ -401,7 +401,8 @@ def parse_overrides(arguments: Iterable[str]) -> dict[str, str]:
     overrides = {}
     for argument in arguments:
         name, equals, text = argument.partition("=")
-        if not equals or not name.strip():
-            raise ConfigError("--override", argument, "key=value")
+        if not equals or not re.fullmatch(r"[^\s:]+", name.strip()):
+            # After another separator comes the value, which may be secret.
+            raise ConfigError("--override", re.sub(r"(?s)([\s:=]).+", r"\1...", argument.strip()), "key=value")
         overrides[name.strip()] = text
     return overrides

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from klamm.server.config.broker_config import BrokerConfig
+from klamm.metadata.scram_arguments import parse_credential
+from klamm.server.config.broker_config import BrokerConfig, parse_overrides
 from klamm.server.config.properties import parse_properties
 from klamm.server.config.unserved import UnservedError
 from klamm.server.config.values import ConfigError
@@ -92,3 +93,13 @@ def test_a_secret_with_wrong_syntax_is_not_shown(text):
     with pytest.raises(ValueError, match=r"line [45]") as caught:
         load(text)
     assert "hunt" not in str(caught.value)
+
+
+def test_a_secret_in_a_wrong_argument_is_not_shown():
+    for argument in ("ssl.key.password:hunter2", "ssl.key.password hunter2=x"):
+        with pytest.raises(ConfigError, match=r"ssl\.key\.password.*key=value") as caught:
+            parse_overrides([argument])
+        assert "hunter2" not in str(caught.value)
+    with pytest.raises(ValueError, match="unknown parts") as refused:
+        parse_credential("SCRAM-SHA-256=[name=a,password=x,hunter2=y]", lambda: b"salt")
+    assert "hunter2" not in str(refused.value)
