@@ -5,10 +5,17 @@ An open listener takes new stores, with Kafka's checks. Its other settings canno
 
 from __future__ import annotations
 
+import logging
 import ssl
 from typing import TYPE_CHECKING, Final
 
-from klamm.server.config.listener_settings import STORE_KEYS, ListenerSettings, current_texts, security_key
+from klamm.server.config.listener_settings import (
+    STORE_KEYS,
+    ListenerSettings,
+    current_texts,
+    ignored_forms,
+    security_key,
+)
 from klamm.server.config.listeners import PLAINTEXT, PROTOCOL_MAP
 from klamm.server.config.values import ConfigError
 from klamm.server.security.guarded_listener import Guard
@@ -16,12 +23,12 @@ from klamm.server.security.tls.context import Stores, store_values
 from klamm.server.security.tls.principals import subject_text
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from cryptography import x509
 
     from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
+
+log = logging.getLogger(__name__)
 
 _KEY_STORE, _TRUST_STORE = "ssl.keystore.location", "ssl.truststore.location"
 _FLIGHTS_MAX: Final = 5
@@ -32,6 +39,9 @@ def check_listener_changes(broker: Broker, changed: BrokerConfig) -> None:
     """`changed`: the configuration with the dynamic settings after the change. Raises ConfigError."""
     before, after = current_texts(broker), changed.static
     differing = [name for name, text in after.items() if text not in (before.get(name), broker.config.static.get(name))]
+    for warning in ignored_forms(changed):
+        if warning.partition(" ")[0] in differing:
+            log.warning("%s", warning)
     opened = broker.listeners.guards
     for endpoint in changed.listeners.broker + changed.listeners.controller:
         settings = ListenerSettings(after, endpoint.name, endpoint.security_protocol)
@@ -55,8 +65,8 @@ def check_listener_changes(broker: Broker, changed: BrokerConfig) -> None:
 
 def _check_fixed(used: ListenerSettings, new: ListenerSettings, differing: list[str]) -> None:
     """Refuse new values that the listener would not apply."""
-    keys: Mapping[str, str | None] = {name: security_key(name) for name in differing}
-    for name, key in keys.items():
+    for name in differing:
+        key = security_key(name)
         if key is None or key.startswith(STORE_KEYS):
             continue
         if key.startswith("ssl.") and not used.protocol.endswith("SSL"):

@@ -113,6 +113,13 @@ async def test_changes_that_cannot_be_applied_are_refused(credentials):
         assert "opened without one" in (await broker.alter({TRUST_STORE: folder / "ca.crt"}))[1]
 
 
+async def test_a_change_in_a_form_that_kafka_ignores_has_a_warning(credentials, caplog):
+    async with running(credentials) as broker:
+        assert await broker.alter({TRUST_STORE.replace(".t.", ".T."): credentials.folder / "all.crt"}) == (0, "")
+        assert await broker.names(STRANGER) == [REFUSED]
+    assert f"this node reads only {TRUST_STORE}" in caplog.text
+
+
 async def test_users_of_an_open_listener_cannot_change(credentials):
     jaas = "listener.name.t.plain.sasl.jaas.config"
     settings = {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,T:SASL_PLAINTEXT"}
