@@ -41,8 +41,7 @@ def _listeners(is_alone: bool) -> Iterator[tuple[str, Listener]]:
                 settings = {row.key: row.value}
             names = (row.served, kind.user), (row.refused, REFUSED if form in row.forms else row.name)
             yield form, Listener(f"{row.key} on {kind.protocol}, {form}", kind, settings, names, section)
-    if not is_alone:
-        yield from ((LISTENER, listener) for listener in table.LISTENERS)
+    yield from ((LISTENER, listener) for listener in ((table.SUPER_USERS,) if is_alone else table.LISTENERS))
 
 
 class Restricted:

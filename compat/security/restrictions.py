@@ -174,6 +174,10 @@ def _password(text: str, right: str, wrong: str) -> Listener:
     return Listener(f"JAAS file with {text}", PLAIN, {}, names, f"{PLAIN_MODULE} {text};")
 
 
+SUPER_USERS: Final = Listener(
+    "super.users", PLAIN, {"super.users": "User:bob"}, ((Client(topic="t"), "app"), (_BOB._replace(topic="t"), REFUSED))
+)
+"""Of the broker that allows nothing without an ACL: only the setting without a prefix applies."""
 _UMLAUT: Final = "m\u00fcller"
 LISTENERS: Final = (
     _rule(r"RULE:^CN=(?<user>[^,]+).*$/${user}/", "app", _UMLAUT),
@@ -182,6 +186,7 @@ LISTENERS: Final = (
     _rule(r"RULE:^\QCN=\E([a-z&&[^m]]++).*\z/$10/,,DEFAULT", "app0", f"CN={_UMLAUT},O=Good"),
     _rule("RULE:(?i)^cn=(A)(x)?.*$/$1$2$3/,RULE:.*/twice/", "a$3", "twicetwice"),
     _rule("RULE:^CN=(a.*)$/${missing}/,DEFAULT", REFUSED, f"CN={_UMLAUT},O=Good"),
+    _rule(r"RULE:(?U)^CN=([\w+--~~]+?),O=.*$/$1/", "app", _UMLAUT),
     _rule("", REFUSED, REFUSED),
     _trust("both.p12", "PKCS12"),
     _trust("both.jceks", "JCEKS"),

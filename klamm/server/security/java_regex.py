@@ -7,7 +7,8 @@ from typing import Any, Final
 
 _PARTS: Final = re.compile(
     r"\\Q(?P<quoted>.*?)(?:\\E|\Z)|\\(?P<sign>[pP])(?:\{(?P<property>[^}]*)\}|(?P<letter>[A-Z]))|\\k<(?P<group>\w+)>"
-    r"|\\x\{(?P<hex>[0-9a-fA-F]+)\}|\\0(?P<octal>[0-3][0-7]{2}|[0-7]{1,2})|\\c(?P<control>.)|\\.|\(\?[a-zA-Z]+",
+    r"|\\x\{(?P<hex>[0-9a-fA-F]+)\}|\\0(?P<octal>[0-3][0-7]{2}|[0-7]{1,2})|\\c(?P<control>.)|\\.|\(\?[a-zA-Z]+"
+    r"|(?<=-)-|(?<=~)~",
     re.DOTALL,
 )
 _ASCII: Final = {"w": "a-zA-Z0-9_", "d": "0-9", "s": r" \t\n\x0b\f\r"}
@@ -77,6 +78,8 @@ class JavaPattern:
 def _translate(part: re.Match[str], has_unicode_classes: bool) -> str:
     if part["quoted"] is not None:
         return re.escape(part["quoted"])
+    if part[0] in "-~":  # doubled in a set, they are operators that Java does not have
+        return f"\\{part[0]}"
     if part["group"]:
         return f"(?P={part['group']})"
     if part["hex"] or part["octal"]:

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from klamm.server.security.sasl.issuer import Issuer
 from klamm.server.security.sasl.oauthbearer import InvalidTokenError
+
+log = logging.getLogger(__name__)
 
 Keys = Sequence[Mapping[str, Any]]
 
@@ -32,7 +35,13 @@ def read_keys(issuer: Issuer) -> Keys:
     keys = content.get("keys") if isinstance(content, dict) else None
     if not isinstance(keys, list):
         raise ValueError(f'{issuer.url} is not a key set of the form {{"keys": [...]}}')
-    return [key for key in keys if isinstance(key, dict)]
+    usable = []
+    for number, key in enumerate(keys, 1):
+        if isinstance(key, dict) and key.get("kty") in _KEY_TYPES.values():
+            usable.append(key)
+        else:
+            log.warning("key %d of %s is not used: its kty is not RSA, EC, OKP or oct", number, issuer.url)
+    return usable
 
 
 def key_for(header: Mapping[str, Any], keys: Keys) -> Mapping[str, Any] | None:

@@ -69,6 +69,8 @@ def open_key(encrypted: bytes, password: str) -> Any:
         plain = decrypt_key(encrypted, password)
     except WrongPasswordError:
         raise wrong from None
+    except (KeyError, TypeError, AttributeError):  # asn1crypto parses a part when it is used
+        raise ValueError("the private key is damaged") from None
     try:
         return load_der_private_key(plain, None)
     except (ValueError, UnsupportedAlgorithm):  # a wrong password can give a valid padding

@@ -94,7 +94,7 @@ def read_trusted(settings: StoreSettings) -> list[bytes] | None:
     """The trusted certificates in DER; None if there is no trust store. Raises ConfigError."""
     text, location = _text_or_location(settings, f"{_TRUST}.certificates", f"{_TRUST}.location")
     name = settings.name(f"{_TRUST}.certificates" if text else f"{_TRUST}.location")
-    password, store_type = settings.text(f"{_TRUST}.password"), settings.text(f"{_TRUST}.type")
+    password, store_type = settings.get(f"{_TRUST}.password"), settings.text(f"{_TRUST}.type")
     if text is None and location is None:
         name, location, store_type = _JAVA_TRUST_STORE, settings.properties.get(_JAVA_TRUST_STORE), None
         password = settings.properties.get(f"{_JAVA_TRUST_STORE}Password")
@@ -106,8 +106,11 @@ def read_trusted(settings: StoreSettings) -> list[bytes] | None:
             return certificates_in(data)
         if is_jks(data):
             # As in Java, a private key makes its own certificate trusted, but not those that signed it.
-            return [entry.chain[0] for entry in read_jks(data, password) if entry.chain]
-        return _trusted_of_pkcs12(data, password)
+            return [entry.chain[0] for entry in read_jks(data, password or None) if entry.chain]
+        try:
+            return _trusted_of_pkcs12(data, password)
+        except (KeyError, TypeError, AttributeError):  # asn1crypto parses a part when it is used
+            raise ValueError("the file is damaged") from None
     except OSError as error:
         raise ConfigError(name, location, f"a readable file: {error.strerror}") from None
     except ValueError as error:
