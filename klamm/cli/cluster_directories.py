@@ -141,19 +141,18 @@ def plan_nodes(options: ClusterOptions, nodes: Sequence[LocalNode] | None = None
     for one in placed:
         settings = settings_of(one.node, all_nodes, options.settings, static_voters=options.in_memory)
         settings["log.dirs"] = Paths.of(one.log_directory)
-        # Report an invalid setting once, before any node starts.
-        BrokerConfig.load(
-            profile=options.profile,
-            properties=_properties(settings),
-            environ=options.environ,
-            overrides={**options.overrides, **one.node.overrides},
-        )
+        _config_of(options, one.node, settings)  # reports an invalid setting once, before any node starts
         found.append((one, settings))
     return found
 
 
-def _properties(settings: Mapping[str, str]) -> list[Property]:
-    return [Property(name, value, 0) for name, value in settings.items()]
+def _config_of(options: ClusterOptions, node: LocalNode, settings: Mapping[str, str]) -> BrokerConfig:
+    return BrokerConfig.load(
+        profile=options.profile,
+        properties=[Property(name, value, 0) for name, value in settings.items()],
+        environ=options.environ,
+        overrides={**options.overrides, **node.overrides},
+    )
 
 
 def create_nodes(options: ClusterOptions, nodes: PlannedNodes, cluster_id: str | None = None) -> list[ClusterNode]:
@@ -317,9 +316,9 @@ def _format(options: ClusterOptions, planned: PlannedNodes, cluster_id: str | No
         disk.write_atomic(path, "\n".join(formatting).encode())
     voters = None if formatting is None else parse_initial_controllers(formatting.voters)
     chosen = known or (formatting.cluster_id if formatting is not None else cluster_id)
-    for (_, settings), properties in zip(planned, found, strict=True):
+    for (one, settings), properties in zip(planned, found, strict=True):
         if properties is None:
-            config = BrokerConfig.load(profile=options.profile, properties=_properties(settings))
+            config = _config_of(options, one.node, settings)
             format_directories(config, disk, cluster_id=chosen, is_standalone=False, initial_voters=voters)
     if formatting is not None:
         os.remove(path)

@@ -81,3 +81,13 @@ def test_certificates_in_pem(tmp_path: Path) -> None:
         assert brokers(ready["bootstrap_servers"], trusting | own) == 1
         with pytest.raises(OSError):
             brokers(ready["bootstrap_servers"], trusting)
+
+
+def test_users_of_a_cluster(tmp_path):
+    variables = {
+        "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL": "PLAIN",
+        **{name: value for name, value in USERS.items() if name.startswith("KAFKA_CLIENT")},
+    }
+    with started(tmp_path, "--brokers", "1", **variables) as (_, ready):
+        assert is_served(ready["bootstrap_servers"], "SCRAM-SHA-512", "two", "second-word")
