@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 DEFAULT_DATA_DIR = "klamm-data"
+_DEFAULT_SECURE_DIR = "klamm-secure"
 
 _EPILOG = """\
 Settings have Kafka's names. Each source overrides the ones before it: the profile, the --config file,
@@ -88,7 +89,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "some of tls, mtls, plain, scram, oauth, acl, separated by commas; prints how clients connect",
     )
     parser.add_argument(
-        "--secure-dir", metavar="DIR", default="klamm-secure", help="the certificates (default: ./klamm-secure)"
+        "--secure-dir",
+        metavar="DIR",
+        default=_DEFAULT_SECURE_DIR,
+        help=f"the directory for the certificates of --secure (default: ./{_DEFAULT_SECURE_DIR})",
     )
     parser.add_argument("--secure-users", metavar="DIR", help=argparse.SUPPRESS)
     parser.add_argument("--end-with", type=int, metavar="FD", help=argparse.SUPPRESS)
@@ -133,6 +137,8 @@ def run(args: argparse.Namespace) -> int:
             return 1
         if args.memory and args.data_dir:
             log.warning("--data-dir is ignored with --memory: nothing is read from or written to %s", args.data_dir)
+        if args.secure is None and args.secure_dir != _DEFAULT_SECURE_DIR:
+            log.warning("--secure-dir is ignored without --secure: the broker is not protected")
         prepare_ready_file(args.ready_file)
         if args.brokers is not None:
             from klamm.cli.start_cluster import run_cluster

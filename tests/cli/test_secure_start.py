@@ -220,3 +220,7 @@ def test_each_user_has_a_certificate(tmp_path):
 def test_acls_without_users_cause_a_warning(caplog, kinds, is_warned):
     parse_kinds(kinds)
     assert ("acl refuses nothing" in caplog.text) is is_warned
+
+
+def test_a_directory_without_kinds_causes_a_warning():
+    assert "--secure-dir is ignored" in run("start", "--secure-dir", "certs", "--port", "-1").stderr
