@@ -6,6 +6,8 @@ import ssl
 import sys
 from typing import TYPE_CHECKING, Any, Final
 
+from asn1crypto.x509 import Certificate
+
 from klamm.server.config.values import ConfigError
 
 if TYPE_CHECKING:
@@ -98,8 +100,6 @@ def openssl_name(suite: str) -> str:
 
 def _check_strength(chain: list[str]) -> None:
     """The defaults of jdk.certpath.disabledAlgorithms. `chain`: PEM, up to the trusted certificate. Raises OSError."""
-    from asn1crypto.x509 import Certificate
-
     for number, text in enumerate(chain, 1):
         certificate = Certificate.load(ssl.PEM_cert_to_DER_cert(text))
         signature, key = certificate["signature_algorithm"]["algorithm"].native, certificate.public_key
