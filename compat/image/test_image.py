@@ -174,6 +174,6 @@ def test_a_wrong_argument_and_a_wrong_setting(engine: Engine) -> None:
             engine.run("rm", "--force", "--volumes", container)
 
 
-def test_a_ready_file_of_the_user(engine):
+def test_a_ready_file_of_the_user(engine: Engine) -> None:
     with running(engine, command=["/etc/kafka/docker/run", "--ready-file=/tmp/mine.json"]) as container:
         wait_until(lambda: engine.succeeds("exec", container, "grep", "-q", "cluster_id", "/tmp/mine.json"), "the file")
