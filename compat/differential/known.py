@@ -569,12 +569,7 @@ KNOWN: Sequence[Known] = (
         "Several invalid settings in one request",
         "The message names one of them. Kafka and klamm check them in different orders.",
         hides="Only in a test that compares this message; the error codes are equal.",
-        texts=(
-            *at("wrong_settings.of_topics", "*'segment.bytes': '1', *", ("*", "Invalid value *", "Invalid value 1 *")),
-            *at(
-                "random_requests.IncrementalAlterConfigs", "*", ("*", "Can't APPEND to key *", "Can't APPEND to key *")
-            ),
-        ),
+        texts=at("random_requests.IncrementalAlterConfigs", "*", ("*", "Can't APPEND to *", "Can't APPEND to *")),
     ),
 )
 

@@ -264,9 +264,7 @@ class ShareSequence(LogSequence):
 
     def normal(self, api: str, response: Json) -> Json:
         if api in ("ShareAcknowledge", "ShareFetch") and isinstance(response, dict):
-            # klamm has messages where Kafka has none (docs/differences.md).
             for row in (response, *(row for topic in response["responses"] for row in topic["partitions"])):
-                del row["error_message"]
                 row.pop("records", None)
         if api == "ShareGroupDescribe":
             for member in response["groups"][0]["members"]:
