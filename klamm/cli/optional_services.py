@@ -172,11 +172,10 @@ def _protected(broker: Broker, network: Network) -> tuple[HttpAccess | None, Net
 
     access = HttpAccess(broker, secret_from(os.environ))
     if access.tls is not None:
-        from klamm.seams import TlsClientNetwork
-        from klamm.server.security.tls.context import client_context
-        from klamm.server.security.tls.stores import settings_of
+        from klamm.server.security.outgoing import TlsNetwork
 
-        network = TlsClientNetwork(client_context(settings_of(broker.config, listener.name)))
+        network = TlsNetwork(broker.config, listener.name, broker.clock)
+        network.current.follow(broker, broker.config.of_listener(listener.name))
     return access, network
 
 

@@ -32,7 +32,7 @@ _RETRIEVER: Final = "sasl.oauthbearer.jwt.retriever.class"
 _RETRIEVERS: Final = tuple(f"{_TOKENS}.{kind}JwtRetriever" for kind in ("Default", "ClientCredentials", "File"))
 
 
-class _TlsNetwork(TcpNetwork):
+class TlsNetwork(TcpNetwork):
     """TCP with the TLS settings of a listener."""
 
     def __init__(self, config: BrokerConfig, listener: str, clock: Clock) -> None:
@@ -50,7 +50,7 @@ class _TlsNetwork(TcpNetwork):
 def follow_stores(broker: Broker) -> None:
     """Use the stores of the dynamic settings for new connections to other nodes."""
     for channels in (broker.controller.channels, *([broker.channels] if broker.lifecycle is not None else [])):
-        if isinstance(network := channels.network, _TlsNetwork):
+        if isinstance(network := channels.network, TlsNetwork):
             network.current.follow(broker, broker.config.of_listener(network.listener))
 
 
@@ -70,7 +70,7 @@ def channels_to_controllers(config: BrokerConfig, network: Network, clock: Clock
 def _channels(config: BrokerConfig, network: Network, clock: Clock, listener: str, mechanism_setting: str) -> Channels:
     settings, login = config.of_listener(listener), None
     if settings.protocol.endswith("SSL"):
-        network = _TlsNetwork(config, listener, clock)
+        network = TlsNetwork(config, listener, clock)
     if settings.protocol.startswith("SASL_"):
         try:
             login = _login(config, settings.of(config.string(mechanism_setting)), clock, mechanism_setting)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from base64 import b64encode
+from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -14,6 +15,7 @@ import pytest
 from klamm.http.client import HttpClient
 from klamm.http.message import Request, Response
 from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
+from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from klamm.metadata.scram_keys import salted_password
 from klamm.presets.certificates import certificates
 from klamm.reply import Reply
@@ -176,3 +178,38 @@ def test_the_services_are_as_closed_as_the_listeners(protocols: str, expected: s
     first, second = protocols.split()
     settings = {"listeners": "A://:1,B://:2", "listener.security.protocol.map": f"A:{first},B:{second}"}
     assert http_listener(BrokerConfig.load(overrides=settings)).name == expected
+
+
+async def test_changed_stores_apply_to_https_in_both_directions(tmp_path, monkeypatch):
+    old, new = (certificates(tmp_path / name, "127.0.0.1", "alice") for name in ("old", "new"))
+    settings = {
+        "listeners": "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0",
+        "ssl.client.auth": "required",
+        "ssl.keystore.type": "PEM",
+        "ssl.keystore.location": str(old.server),
+        "ssl.truststore.type": "PEM",
+        "ssl.truststore.location": str(old.authority),
+    }
+    to_others = []
+    monkeypatch.setattr("klamm.registry.service.Forwarding", lambda _, client, clock: to_others.append(client))
+    async with served_node("--http", "0", **settings) as node:
+        port, clock = int(node.addresses["rest"].rpartition(":")[2]), node.node.clock
+        clients = [
+            HttpClient(TlsClientNetwork(trusting(files.authority, files.client, files.client_key)), clock, 10_000)
+            for files in (old, new)
+        ]
+
+        async def is_served(client):
+            with suppress(OSError):
+                return (await client.send("127.0.0.1", port, Request("GET", "/metrics")).future()).status == 200
+            return False
+
+        assert [await is_served(client) for client in (*clients, *to_others)] == [True, False, True]
+        row = IncrementalAlterConfigsRequest.AlterConfigsResource
+        changes = [
+            row.AlterableConfig(name=f"listener.name.ssl.ssl.{store}.location", config_operation=0, value=str(path))
+            for store, path in (("keystore", new.server), ("truststore", new.authority))
+        ]
+        request = IncrementalAlterConfigsRequest(resources=[row(resource_type=4, resource_name="1", configs=changes)])
+        assert (await node.ask(request)).responses[0].error_code == 0
+        assert [await is_served(client) for client in (*clients, *to_others)] == [False, True, True]
