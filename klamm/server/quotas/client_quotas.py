@@ -83,7 +83,9 @@ class MetadataQuotas:
             waits.append(self._excess_ms(PRODUCER, user, client_id, usage.request_bytes))
         elif quota is Quota.FETCH:
             waits.append(self._excess_ms(CONSUMER, user, client_id, _fetched_bytes(usage.response)))
-            if round(max(waits)) and not self._is_lenient and context.api_key == apis.FETCH:
+            # A request over HTTP has no connection. Its records stay, and its response waits.
+            is_withheld = not self._is_lenient and context.api_key == apis.FETCH and context.connection_id >= 0
+            if round(max(waits)) and is_withheld:
                 self._withhold(user, client_id, usage.response)
         elif quota is Quota.CONTROLLER_MUTATION:
             waits.append(usage.mutation_ms)

@@ -173,7 +173,7 @@ async def test_the_activity_has_only_records_that_the_user_may_read():
     ],
 )
 async def test_quotas(monkeypatch, key, method, target, body):
-    async with protected(**{"super.users": "User:admin;User:alice;User:ANONYMOUS"}) as node:
+    async with protected(**{"super.users": "User:admin;User:alice;User:ANONYMOUS", "klamm.lenient": "false"}) as node:
         row = AlterClientQuotasRequest.EntryData
         entry = row(
             entity=[row.EntityData(entity_type="user", entity_name="alice")], ops=[row.OpData(key=key, value=1)]
@@ -183,7 +183,8 @@ async def test_quotas(monkeypatch, key, method, target, body):
         monkeypatch.setattr("klamm.server.cluster_client.ClusterClient.delay", lambda _, ms: waits.append(ms))
         assert (await node.http(method, target, body, ADMIN)).status == 200
         assert waits == []
-        assert (await node.http(method, target, body, ALICE)).status == 200
+        response = await node.http(method, target, body, ALICE)
+        assert response.status == 200 and (method == "POST" or b"payroll" in response.body)
         assert max(waits) > 30_000, "a batch has more than 60 bytes"
 
 
@@ -198,3 +199,9 @@ async def test_faults():
         broker.policies = broker.policies._replace(faults=SimpleNamespace(choose=choose))
         assert b"CORRUPT_MESSAGE" in (await node.http("GET", READS["rest"], headers=ADMIN)).body
         assert seen == [("User:admin", "klamm-rest")]
+
+
+async def test_a_new_topic_takes_records_also_without_leniency():
+    async with protected(**{"klamm.lenient": "false"}) as node:
+        response = await node.http("POST", "/topics/new", {"records": [{"value": "v"}]}, ADMIN)
+        assert json.loads(response.body)["offsets"][0]["offset"] == 0
