@@ -149,6 +149,8 @@ def _wanted(options: argparse.Namespace) -> pairs.Wanted:
         if options.tls_cert:
             tls.load_cert_chain(options.tls_cert)
     password = decode_text(options.password_file.read_bytes()).strip() if options.password_file else ""
+    if (options.user or options.password_file) and not options.sasl:
+        raise ValueError("--user and --password-file require --sasl")
     access = Access(tls, options.sasl or "", options.user, password)
     if options.bootstrap and ":" not in options.bootstrap:
         raise ValueError(f"--bootstrap {options.bootstrap} must have the form HOST:PORT")
