@@ -7,9 +7,9 @@ import secrets
 import ssl
 from typing import Final, NamedTuple
 
+from klamm.client.sasl_login import SCRAM_HASHES, scram_proof
 from klamm.kproto.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
-from klamm.sasl_login import SCRAM_HASHES, scram_proof
 from klamm.testing.wire import WireClient
 
 SCRAM: Final = SCRAM_HASHES

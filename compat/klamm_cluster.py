@@ -16,7 +16,7 @@ from compat.cluster import HERE, ClusterTarget, NodeTarget, Place
 from compat.ports import free_port
 from compat.targets import CLUSTER_ID, KlammTarget
 from klamm.cli.cluster_directories import ClusterNode, ClusterOptions, assign_nodes, prepare
-from klamm.log.disk import RealDisk
+from klamm.log.disk.disk import RealDisk
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.local_cluster import CLIENTS, LocalNode, settings_of
 from klamm.server.config.profiles import CONTROLLER

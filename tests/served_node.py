@@ -9,16 +9,16 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from klamm.channel import Channel, Channels
 from klamm.cli.optional_services import OptionalServices, add_service_arguments
+from klamm.client.channel import Channel, Channels
 from klamm.http.client import HttpClient
 from klamm.http.message import Request, Response
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.schema import Message
-from klamm.log.memory_disk import MemoryDisk
-from klamm.seams import SystemClock, TcpNetwork
+from klamm.log.disk.memory_disk import MemoryDisk
+from klamm.runtime.seams import SystemClock, TcpNetwork
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
 

@@ -13,15 +13,15 @@ from typing import NamedTuple
 from compat.compaction.making import TOPIC, TOPIC_CONFIG, CleaningKafka
 from compat.compaction.reading import read
 from klamm.kproto import records
-from klamm.log import checkpoint
 from klamm.log.cleaner.child import CleanerChild
 from klamm.log.cleaner.log_cleaner import LogCleaner
 from klamm.log.cleaner.plan import CleanerSettings
-from klamm.log.disk import RealDisk
-from klamm.log.io_thread import ThreadIo
+from klamm.log.dirs import checkpoint
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk.disk import RealDisk
 from klamm.log.log_config import LogConfig
-from klamm.log.log_dirs import LogDirs
-from klamm.seams import SystemClock, SystemEntropy
+from klamm.runtime.io_thread import ThreadIo
+from klamm.runtime.seams import SystemClock, SystemEntropy
 
 _TIMEOUT_S = 120.0
 _KEY = (TOPIC, 0)

@@ -8,8 +8,8 @@ import pytest
 
 from compat.targets import KlammTarget
 from compat.waiting import wait_until
-from klamm.log import checkpoint
-from klamm.log.disk import RealDisk
+from klamm.log.dirs import checkpoint
+from klamm.log.disk.disk import RealDisk
 
 confluent = pytest.importorskip("confluent_kafka")
 from confluent_kafka.admin import (  # noqa: E402

@@ -14,14 +14,14 @@ from compat import kafka_jars
 from compat.damage.copies import Copy
 from compat.damage.template import SETTINGS
 from compat.java.jvm import Jvm
-from klamm.log import recovery
-from klamm.log.disk import RealDisk
-from klamm.log.io_thread import InlineIo
+from klamm.log.dirs.log_dir import LogDir
+from klamm.log.disk.disk import RealDisk
 from klamm.log.log_config import LogConfig
-from klamm.log.log_dir import LogDir
-from klamm.log.partition_log import PartitionLog
-from klamm.log.partition_metadata import InconsistentTopicId
-from klamm.seams import SystemClock, SystemEntropy
+from klamm.log.partition import recovery
+from klamm.log.partition.partition_log import PartitionLog
+from klamm.log.partition.partition_metadata import InconsistentTopicId
+from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.seams import SystemClock, SystemEntropy
 
 
 class Opened(NamedTuple):

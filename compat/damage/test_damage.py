@@ -20,10 +20,10 @@ from compat.damage.page import PAGE, page
 from compat.damage.reasons import judge_node
 from compat.damage.run import judge, judge_copies, open_all, open_baselines, unexplained_of
 from compat.damage.template import Template, templates
-from klamm.log import recovery, valid_part
-from klamm.log.epoch_checkpoint import LeaderEpochs
-from klamm.log.producer_state import ProducerState
-from klamm.log.segment import LogSegment
+from klamm.log.partition import recovery, valid_part
+from klamm.log.partition.epoch_checkpoint import LeaderEpochs
+from klamm.log.producers.producer_state import ProducerState
+from klamm.log.segment.segment import LogSegment
 
 SEED = 1
 COPIES = 40

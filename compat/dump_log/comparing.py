@@ -10,7 +10,7 @@ import json
 from typing import Any, NamedTuple
 
 from compat.dump_log.kafka_text import Fact, KafkaFacts
-from klamm.log.dump.facts import is_odd_control
+from klamm.log.tools.dump.facts import is_odd_control
 
 _ALL_FIELDS = {
     "batch": ("base_offset", "last_offset", "count", "base_sequence", "last_sequence", "producer_id", "producer_epoch",

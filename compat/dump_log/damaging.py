@@ -6,8 +6,8 @@ import random
 import shutil
 from pathlib import Path
 
-from klamm.log.disk import ReadOnlyDisk
-from klamm.log.dump import data_files
+from klamm.log.disk.disk import ReadOnlyDisk
+from klamm.log.tools.dump import data_files
 
 KINDS = (
     data_files.LOG,

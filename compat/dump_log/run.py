@@ -13,10 +13,10 @@ from compat.dump_log.comparing import Compared, compare
 from compat.dump_log.kafka_text import Fact, KafkaFacts, parse
 from compat.java.tools import Tools
 from klamm.cli.main import main as klamm
-from klamm.log.disk import ReadOnlyDisk
-from klamm.log.dump import data_files
-from klamm.log.dump.data_files import DataFile
-from klamm.log.dump.facts import is_damage
+from klamm.log.disk.disk import ReadOnlyDisk
+from klamm.log.tools.dump import data_files
+from klamm.log.tools.dump.data_files import DataFile
+from klamm.log.tools.dump.facts import is_damage
 
 _SEGMENTS = (data_files.LOG, data_files.METADATA_SNAPSHOT)
 _INDEXES = (data_files.OFFSET_INDEX, data_files.TIME_INDEX)

@@ -32,7 +32,7 @@ from compat.kit.coverage import Errors, coverage
 from compat.kit.random_search import search
 from compat.kit.running import run_case
 from compat.suites import Suite, all_suites
-from klamm.text_files import decode_text
+from klamm.system.text_files import decode_text
 
 SLOW = (
     "live_configs.*", "random_requests.*", "feature_levels.*",

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 from compat.providers import PlainKlamm
 from klamm.cli.main import main as klamm_main
 from klamm.kproto import errors
-from klamm.steps import Work
+from klamm.runtime.steps import Work
 
 
 class Fault(NamedTuple):

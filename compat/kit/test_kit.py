@@ -18,9 +18,9 @@ from compat.kit.gained import add
 from compat.kit.pairs import Wanted
 from compat.suites import Result, Suite
 from klamm.cli.main import main
+from klamm.client.sasl_login import scram_proof
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.vote import VoteRequest
-from klamm.sasl_login import scram_proof
 
 
 def _report(*outcomes: tuple[Any, Any]) -> dict[str, Any]:

@@ -21,13 +21,13 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from compat.access import Access, connect
+from klamm.client.wire_client import WireClient
 from klamm.kproto.messages.create_delegation_token import CreateDelegationTokenRequest, CreateDelegationTokenResponse
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.kproto.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
 from klamm.server.security.tls.context import client_context
 from klamm.server.security.tls.stores import settings_of_client
-from klamm.wire_client import WireClient
 
 STORES: Final = Path(__file__).with_name("stores")
 REFUSED: Final = "refused"

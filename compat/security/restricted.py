@@ -11,6 +11,7 @@ from compat.security import restrictions as table
 from compat.security.credentials import REFUSED, Credentials
 from compat.security.restrictions import ALONE, CHANGED, JAAS_FILE, LISTENER, MECHANISM, NEW_LISTENER, Listener
 from compat.waiting import wait_until
+from klamm.client.wire_client import WireClient
 from klamm.kproto.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
     AlterUserScramCredentialsResponse,
@@ -20,7 +21,6 @@ from klamm.kproto.messages.incremental_alter_configs import (
     IncrementalAlterConfigsResponse,
 )
 from klamm.metadata.scram_keys import salted_password
-from klamm.wire_client import WireClient
 
 _BROKER: Final = 4
 

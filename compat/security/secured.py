@@ -12,13 +12,13 @@ from typing import Any, NamedTuple
 from compat import providers
 from compat.ports import free_port
 from compat.targets import KafkaTarget, KlammTarget
+from klamm.client.wire_client import WireClient
 from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsResponse
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.presets.preset import USER, USERS, Preset, parse_kinds, preset
 from klamm.presets.snippets import librdkafka, properties
 from klamm.presets.users import scram_credentials
-from klamm.seams import SystemEntropy
-from klamm.wire_client import WireClient
+from klamm.runtime.seams import SystemEntropy
 
 TOPICS = 14
 

@@ -11,8 +11,8 @@ from compat.security.credentials import REFUSED, Client, Credentials
 from compat.security.restricted import alter
 from compat.targets import KafkaTarget, KlammTarget
 from compat.waiting import wait_until
+from klamm.client.wire_client import WireClient
 from klamm.kproto.errors import INVALID_REQUEST
-from klamm.wire_client import WireClient
 
 
 @pytest.mark.timeout(300)

@@ -15,20 +15,20 @@ import pytest
 
 from compat import kafka_jars
 from compat.targets import KafkaTarget
-from klamm.channel import Channels
+from klamm.client.channel import Channels
 from klamm.kproto import errors
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
-from klamm.log.disk import RealDisk
-from klamm.log.io_thread import ThreadIo
-from klamm.log.log_dirs import LogDirs
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk.disk import RealDisk
 from klamm.metadata.image.cluster import Endpoint
 from klamm.metadata.image.image import MetadataImage
 from klamm.metadata.node_metadata import MetadataNode
 from klamm.metadata.node_start import MetadataSettings
 from klamm.metadata.raft.voters import VoterEndpoint
 from klamm.metadata.storage_format import FormatOptions, open_storage
-from klamm.reply import Reply
-from klamm.seams import SystemClock, SystemEntropy, TcpNetwork
+from klamm.runtime.io_thread import ThreadIo
+from klamm.runtime.reply import Reply
+from klamm.runtime.seams import SystemClock, SystemEntropy, TcpNetwork
 from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.config_rules import ServerConfigRules

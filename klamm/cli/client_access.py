@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Mapping
 
-    from klamm.sasl_login import Login
+    from klamm.client.sasl_login import Login
 
 _PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 _PROTOCOL, _MECHANISM, _JAAS = "security.protocol", "sasl.mechanism", "sasl.jaas.config"
@@ -52,7 +52,7 @@ def access_from(settings: Mapping[str, str]) -> Access:
 
 
 def _login(settings: Mapping[str, str]) -> Login:
-    from klamm.sasl_login import SaslLogin
+    from klamm.client.sasl_login import SaslLogin
     from klamm.server.config.values import ConfigError
     from klamm.server.security.sasl.jaas import parse_jaas
 

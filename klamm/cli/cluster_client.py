@@ -12,12 +12,12 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Final, Self, TypeVar
 
 from klamm.cli.client_access import OPEN, access_from, read_settings
+from klamm.client.wire_client import WireClient
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.schema import Message
 from klamm.server.config.addresses import Address, address_text, parse_address
-from klamm.wire_client import WireClient
 
 if TYPE_CHECKING:
     import argparse

@@ -22,12 +22,12 @@ from klamm.cli.node_process import READY_FILE
 from klamm.cli.own_files import has_other_data, is_ready_file
 from klamm.cli.settings_sources import read_properties
 from klamm.kproto.uuids import uuid_text
-from klamm.log.disk import LockedError, ReadOnlyDisk, RealDisk
-from klamm.log.log_dir import LOCK
-from klamm.log.meta_properties import FILE as META_PROPERTIES
-from klamm.log.meta_properties import read as read_meta_properties
+from klamm.log.dirs.log_dir import LOCK
+from klamm.log.dirs.meta_properties import FILE as META_PROPERTIES
+from klamm.log.dirs.meta_properties import read as read_meta_properties
+from klamm.log.disk.disk import LockedError, ReadOnlyDisk, RealDisk
 from klamm.metadata.storage_format import StorageError
-from klamm.seams import SystemEntropy
+from klamm.runtime.seams import SystemEntropy
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.environment import settings_from
 from klamm.server.config.listeners import parse_listeners

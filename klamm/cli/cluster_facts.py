@@ -11,9 +11,9 @@ from contextlib import asynccontextmanager
 from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from klamm.channel import Channel, Channels
 from klamm.cli.client_access import OPEN
 from klamm.cli.cluster_client import Unreachable
+from klamm.client.channel import Channel, Channels
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
@@ -23,7 +23,7 @@ from klamm.kproto.messages.describe_topic_partitions import (
     DescribeTopicPartitionsResponse,
 )
 from klamm.kproto.uuids import uuid_text
-from klamm.seams import SystemClock, TcpNetwork, TlsClientNetwork
+from klamm.runtime.seams import SystemClock, TcpNetwork, TlsClientNetwork
 from klamm.server.config.addresses import Address
 
 if TYPE_CHECKING:

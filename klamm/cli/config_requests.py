@@ -6,10 +6,10 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from klamm.cli.cluster_client import ClusterClient
+from klamm.client.wire_client import WireClient
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
-from klamm.wire_client import WireClient
 
 TOPIC: Final = 2
 BROKER: Final = 4

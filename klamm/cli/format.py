@@ -68,8 +68,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from klamm.log.log_dir import LogDirError
-    from klamm.log.meta_properties import InvalidMetaProperties
+    from klamm.log.dirs.log_dir import LogDirError
+    from klamm.log.dirs.meta_properties import InvalidMetaProperties
     from klamm.metadata.storage_format import StorageError
     from klamm.server.config.values import ConfigError
 
@@ -104,9 +104,9 @@ def format_node(args: argparse.Namespace) -> tuple[BrokerConfig, Formatted]:
 
     Raises ConfigError, LogDirError, StorageError, InvalidMetaProperties, ValueError, OSError.
     """
-    from klamm.log.disk import RealDisk
+    from klamm.log.disk.disk import RealDisk
     from klamm.metadata.scram_arguments import parse_credential
-    from klamm.seams import SystemEntropy
+    from klamm.runtime.seams import SystemEntropy
     from klamm.server.formatting import format_directories, parse_initial_controllers
 
     config = load_config(args, os.environ)

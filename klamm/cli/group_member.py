@@ -13,6 +13,7 @@ from typing import Final
 from klamm.cli.cluster_client import PAUSE_S, ClusterClient
 from klamm.cli.group_requests import CONSUMER, assigned_partitions, find_coordinator
 from klamm.cli.record_requests import TopicPartition
+from klamm.client.wire_client import WireClient
 from klamm.kproto import errors
 from klamm.kproto.apis import LEAVE_GROUP
 from klamm.kproto.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
@@ -22,7 +23,6 @@ from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from klamm.kproto.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from klamm.kproto.messages.sync_group import SyncGroupRequest, SyncGroupResponse
-from klamm.wire_client import WireClient
 
 _SESSION_MS: Final = 45_000
 _REBALANCE_MS: Final = 20_000

@@ -10,7 +10,7 @@ import os
 import socket
 from typing import Final
 
-from klamm.log.disk import RealDisk
+from klamm.log.disk.disk import RealDisk
 
 log = logging.getLogger(__name__)
 

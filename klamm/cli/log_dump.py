@@ -10,9 +10,9 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from klamm.log.disk import Disk
-    from klamm.log.dump.data_files import DataFile
-    from klamm.log.dump.facts import DumpOptions
+    from klamm.log.disk.disk import Disk
+    from klamm.log.tools.dump.data_files import DataFile
+    from klamm.log.tools.dump.facts import DumpOptions
 
 _EPILOG = """\
 PATH is a file, the directory of a partition, or a data directory. A running broker can use it.
@@ -66,9 +66,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from klamm.cli.log_lines import fact_lines
     from klamm.cli.progress import progress_bar
-    from klamm.log.disk import ReadOnlyDisk
-    from klamm.log.dump.dumping import dump
-    from klamm.log.dump.facts import is_damage
+    from klamm.log.disk.disk import ReadOnlyDisk
+    from klamm.log.tools.dump.dumping import dump
+    from klamm.log.tools.dump.facts import is_damage
 
     disk = ReadOnlyDisk()
     paths = [*args.paths, *(args.files.split(",") if args.files else ())]
@@ -103,7 +103,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _options(args: argparse.Namespace, progress: object) -> DumpOptions:
-    from klamm.log.dump.facts import DumpOptions
+    from klamm.log.tools.dump.facts import DumpOptions
 
     return DumpOptions(
         decoder=args.decoder,
@@ -120,7 +120,7 @@ def _options(args: argparse.Namespace, progress: object) -> DumpOptions:
 
 def _files(disk: Disk, paths: Iterable[str]) -> tuple[list[DataFile], int]:
     """The files to read, and the exit status for invalid paths."""
-    from klamm.log.dump.data_files import data_file, find_files
+    from klamm.log.tools.dump.data_files import data_file, find_files
 
     found: list[DataFile] = []
     status = 0

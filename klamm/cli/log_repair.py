@@ -11,9 +11,9 @@ from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from klamm.log.disk import ReadOnlyDisk, RealDisk
-    from klamm.log.repair.actions import Action, Actions
-    from klamm.log.verify.findings import Finding
+    from klamm.log.disk.disk import ReadOnlyDisk, RealDisk
+    from klamm.log.tools.repair.actions import Action, Actions
+    from klamm.log.tools.verify.findings import Finding
 
 _EPILOG = """\
 DIR is a data directory or the directory of one partition. Give all data directories of a node. Stop its
@@ -48,7 +48,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from klamm.kproto.errors import KafkaError
-    from klamm.log.disk import LockedError, RealDisk
+    from klamm.log.disk.disk import LockedError, RealDisk
 
     paths = [os.path.abspath(path) for path in args.directories]
     disk = RealDisk()
@@ -67,8 +67,8 @@ def run(args: argparse.Namespace) -> int:
 @contextmanager
 def _locked(disk: RealDisk, paths: Sequence[str]) -> Iterator[None]:
     """Lock all data directories, like a broker. Raises LockedError."""
-    from klamm.log.log_dir import LOCK
-    from klamm.log.verify.directory_check import is_data_directory
+    from klamm.log.dirs.log_dir import LOCK
+    from klamm.log.tools.verify.directory_check import is_data_directory
 
     with ExitStack() as held:
         homes = {path if is_data_directory(disk, path) else path.rpartition("/")[0] for path in paths}
@@ -82,10 +82,10 @@ def _locked(disk: RealDisk, paths: Sequence[str]) -> Iterator[None]:
 def _repair(args: argparse.Namespace, disk: RealDisk, paths: Sequence[str]) -> int:
     from klamm.cli.log_verify import check, finding_lines, size_of
     from klamm.cli.progress import progress_bar
-    from klamm.log.disk import ReadOnlyDisk
-    from klamm.log.repair.actions import Actions
+    from klamm.log.disk.disk import ReadOnlyDisk
+    from klamm.log.tools.repair.actions import Actions
     from klamm.metadata.storage_repair import repair_storage
-    from klamm.seams import StoppedClock, SystemEntropy
+    from klamm.runtime.seams import StoppedClock, SystemEntropy
 
     reading = ReadOnlyDisk()
     found: list[Finding] = []

@@ -10,9 +10,9 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from klamm.log.disk import ReadOnlyDisk
-    from klamm.log.verify.directory_check import DirectoryChecked
-    from klamm.log.verify.findings import Finding
+    from klamm.log.disk.disk import ReadOnlyDisk
+    from klamm.log.tools.verify.directory_check import DirectoryChecked
+    from klamm.log.tools.verify.findings import Finding
     from klamm.metadata.storage_check import StorageChecked
 
 _EPILOG = """\
@@ -42,8 +42,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from klamm.cli.progress import progress_bar
-    from klamm.log.disk import ReadOnlyDisk
-    from klamm.log.verify.findings import INFO, SEVERITIES
+    from klamm.log.disk.disk import ReadOnlyDisk
+    from klamm.log.tools.verify.findings import INFO, SEVERITIES
 
     disk = ReadOnlyDisk()
     counts = dict.fromkeys(SEVERITIES, 0)
@@ -88,9 +88,9 @@ def check(
     has_lock: bool = False,
 ) -> tuple[list[DirectoryChecked], StorageChecked | None]:
     """Check data directories with their metadata, and single partitions without it. Raises OSError."""
-    from klamm.log.log_dir import LOCK
-    from klamm.log.verify.directory_check import DirectoryChecked, check_directory, is_data_directory
-    from klamm.log.verify.partition_check import PartitionSettings, check_partition
+    from klamm.log.dirs.log_dir import LOCK
+    from klamm.log.tools.verify.directory_check import DirectoryChecked, check_directory, is_data_directory
+    from klamm.log.tools.verify.partition_check import PartitionSettings, check_partition
     from klamm.metadata.storage_check import check_storage
 
     whole: list[DirectoryChecked] = []

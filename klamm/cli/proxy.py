@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from klamm.kproto.message_summary import TopicNames
     from klamm.proxy.proxy import Proxy
     from klamm.proxy.watcher import Watcher
-    from klamm.seams import Clock
+    from klamm.runtime.seams import Clock
 
 _FLUSH_MS = 200.0
 
@@ -183,7 +183,7 @@ def parse_address(text: str) -> tuple[str, int]:
 
 def _rules(args: argparse.Namespace) -> list[Rule]:
     from klamm.faults.rules import RuleError, parse_rule, read_rules
-    from klamm.text_files import decode_text
+    from klamm.system.text_files import decode_text
 
     rules = []
     if args.rules:
@@ -212,7 +212,7 @@ async def _run_proxy(
     from klamm.kproto.message_summary import TopicNames
     from klamm.proxy.faults import Faults
     from klamm.proxy.proxy import Proxy
-    from klamm.seams import SeededEntropy, SystemClock, SystemEntropy, TcpNetwork, TlsClientNetwork
+    from klamm.runtime.seams import SeededEntropy, SystemClock, SystemEntropy, TcpNetwork, TlsClientNetwork
 
     loop = asyncio.get_running_loop()
     clock, names = SystemClock(loop), TopicNames()

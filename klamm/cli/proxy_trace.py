@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 def run_trace(args: argparse.Namespace, to: Address | None, access: Access) -> int:
     """Returns the exit status: 0 if all responses are equal, else 1. Raises RuleError, TraceError, OSError."""
     from klamm.proxy.trace import TraceError, read_trace
-    from klamm.text_files import EncodingError, decode_text
+    from klamm.system.text_files import EncodingError, decode_text
 
     if args.trace is None:
         raise RuleError(f"klamm proxy {args.action} requires a trace: a file written with --record")
@@ -41,7 +41,7 @@ def run_trace(args: argparse.Namespace, to: Address | None, access: Access) -> i
 def _replay(args: argparse.Namespace, trace: Trace, to: Address, access: Access) -> int:
     from klamm.kproto.errors import KafkaError
     from klamm.proxy.replay import CLOSED, RESPONSE_TIMEOUT_MS, Replay, difference_lines, summary
-    from klamm.seams import SystemClock, TcpNetwork, TlsClientNetwork
+    from klamm.runtime.seams import SystemClock, TcpNetwork, TlsClientNetwork
 
     async def replayed() -> Result:
         clock = SystemClock(asyncio.get_running_loop())

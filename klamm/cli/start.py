@@ -119,12 +119,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from klamm.cli.logs import configure
     from klamm.kproto.errors import KafkaError, ProtocolError
-    from klamm.log.descriptors import raise_descriptor_limit
-    from klamm.log.log_dir import LogDirError
-    from klamm.log.meta_properties import InvalidMetaProperties
+    from klamm.log.dirs.log_dir import LogDirError
+    from klamm.log.dirs.meta_properties import InvalidMetaProperties
     from klamm.metadata.storage_format import StorageError
     from klamm.server.config.environment import log_level_from
     from klamm.server.config.values import ConfigError
+    from klamm.system.descriptors import raise_descriptor_limit
 
     try:
         args.log_level = args.log_level or log_level_from(os.environ) or "info"
@@ -190,7 +190,7 @@ def load_config(
     Raises ConfigError, OSError.
     """
     from klamm.cli.settings_sources import read_sources
-    from klamm.log.memory_disk import MEMORY_DIRECTORY
+    from klamm.log.disk.memory_disk import MEMORY_DIRECTORY
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.config.values import ConfigError, Paths
 
@@ -243,8 +243,8 @@ def _serve(args: argparse.Namespace, config: BrokerConfig, kept: KeptPort | None
 
 
 async def _run_node(args: argparse.Namespace, config: BrokerConfig, kept: KeptPort | None) -> int:
-    from klamm.log.disk import RealDisk
-    from klamm.log.memory_disk import MemoryDisk
+    from klamm.log.disk.disk import RealDisk
+    from klamm.log.disk.memory_disk import MemoryDisk
     from klamm.server.node import Node
 
     loop = asyncio.get_running_loop()

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from klamm.console.request_observer import RequestObserver
     from klamm.console.schemas import Schemas
     from klamm.metadata.image.image import MetadataDelta
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 Json = dict[str, Any]
 

@@ -31,16 +31,16 @@ from klamm.console.topics import Topics
 from klamm.http.json_body import json_body
 from klamm.http.message import Response
 from klamm.kproto.errors import KafkaError
-from klamm.reply import Reply
-from klamm.steps import Steps
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Steps
 
 if TYPE_CHECKING:
     from klamm.console.peers import Peers
     from klamm.http.message import Handler, Request
-    from klamm.log.io_thread import IoThread
-    from klamm.seams import Network
+    from klamm.runtime.io_thread import IoThread
+    from klamm.runtime.seams import Network
+    from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
-    from klamm.steps import Work
 
 Operation = Callable[[Parameters], Any]
 """Returns a JSON value, or the work for one."""

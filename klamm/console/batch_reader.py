@@ -9,13 +9,13 @@ from klamm.console.errors import ConsoleError
 from klamm.kproto import records
 from klamm.kproto.compression import CompressionError
 from klamm.kproto.record_encoding import CorruptBatch, decode_records
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.replication.batch_checks import BatchChecks
 
 if TYPE_CHECKING:
     from klamm.kproto.records import Batch, Record
-    from klamm.log.io_thread import IoThread
-    from klamm.steps import Work
+    from klamm.runtime.io_thread import IoThread
+    from klamm.runtime.steps import Work
 
 _SMALL_BYTES: Final = 1024 * 1024
 """Larger batches are decompressed on a thread."""

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from klamm.kproto.records import Batch
     from klamm.kproto.schema import Message
     from klamm.metadata.image.topics import TopicImage
+    from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
-    from klamm.steps import Work
 
 CLIENT_ID: Final = "klamm-console"
 _TIMEOUT_MS: Final = 10_000

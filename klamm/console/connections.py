@@ -15,9 +15,9 @@ if TYPE_CHECKING:
     from klamm.console.parameters import Parameters
     from klamm.console.peers import Peers
     from klamm.console.request_observer import RequestObserver
+    from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.network.connection import Connection
-    from klamm.steps import Work
 
 Json = dict[str, Any]
 

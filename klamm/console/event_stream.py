@@ -13,7 +13,7 @@ from klamm.http.streamed_body import StreamedBody
 from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
-    from klamm.steps import Steps, Work
+    from klamm.runtime.steps import Steps, Work
 
 log = logging.getLogger(__name__)
 

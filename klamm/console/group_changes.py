@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from klamm.console.cluster import Cluster, TopicIndex
     from klamm.console.groups import Groups
     from klamm.console.parameters import Parameters
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 Json = dict[str, Any]
 

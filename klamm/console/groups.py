@@ -15,7 +15,7 @@ from klamm.server.cluster_client import EARLIEST, LATEST
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster, TopicIndex
     from klamm.console.parameters import Parameters
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 Json = dict[str, Any]
 

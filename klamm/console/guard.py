@@ -11,7 +11,7 @@ from klamm.http.message import Response
 
 if TYPE_CHECKING:
     from klamm.http.message import Handler, Request
-    from klamm.reply import Reply
+    from klamm.runtime.reply import Reply
 
 JSON_TYPE: Final = "application/json"
 _REGISTRY: Final = "/api/registry"

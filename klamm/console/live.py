@@ -11,7 +11,7 @@ from klamm.console.errors import ConsoleError
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
     from klamm.console.event_stream import EventStream
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 WATCHED_MAX: Final = 8
 

@@ -11,9 +11,9 @@ from klamm.http.message import Request
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from klamm.seams import Clock, Network
+    from klamm.runtime.seams import Clock, Network
+    from klamm.runtime.steps import Work
     from klamm.server.config.addresses import Address
-    from klamm.steps import Work
 
 _TIMEOUT_MS: Final = 2000.0
 

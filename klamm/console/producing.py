@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from klamm.console.parameters import Parameters
     from klamm.console.schemas import Schemas
     from klamm.metadata.image.topics import TopicImage
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 Json = dict[str, Any]
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from klamm.console.parameters import Parameters
     from klamm.console.peers import Peers
     from klamm.coordinators.groups.group_events import GroupEvent
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 Json = dict[str, Any]
 

@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from klamm.console.schemas import Schemas
     from klamm.kproto.records import Batch, Record
     from klamm.metadata.image.topics import TopicImage
-    from klamm.reply import Reply
-    from klamm.steps import Work
+    from klamm.runtime.reply import Reply
+    from klamm.runtime.steps import Work
 
 Json = dict[str, Any]
 

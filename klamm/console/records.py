@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from klamm.console.batch_reader import BatchReader
     from klamm.console.cluster import Cluster
     from klamm.console.schemas import Schemas
-    from klamm.reply import Reply
-    from klamm.steps import Steps, Work
+    from klamm.runtime.reply import Reply
+    from klamm.runtime.steps import Steps, Work
 
 log = logging.getLogger(__name__)
 

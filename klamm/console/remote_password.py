@@ -11,7 +11,7 @@ from klamm.console.guard import error_response, is_loopback
 
 if TYPE_CHECKING:
     from klamm.http.message import Handler, Request, Response
-    from klamm.reply import Reply
+    from klamm.runtime.reply import Reply
 
 USER: Final = "admin"
 

@@ -10,12 +10,12 @@ from klamm.kproto import apis
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.frame import read_request_header
 from klamm.kproto.messages.produce import ProduceResponse
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.network.routes import find_route
 
 if TYPE_CHECKING:
     from klamm.metadata.node_metadata import MetadataNode
-    from klamm.seams import Clock
+    from klamm.runtime.seams import Clock
     from klamm.server.network.connection import Connection
     from klamm.server.network.listener import Serve
     from klamm.server.network.node_listeners import NodeListeners

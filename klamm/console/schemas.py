@@ -12,17 +12,17 @@ from klamm.console.errors import ConsoleError
 from klamm.console.protobuf_data import ProtobufCodec
 from klamm.console.shown import UnknownSchemaError, compact
 from klamm.http.message import Request
-from klamm.log.io_thread import new_thread_io
 from klamm.registry.avro.kind import AvroText
 from klamm.registry.parsed import InvalidSchemaError, ParsedSchema, Referenced
 from klamm.registry.protobuf.kind import ProtobufSchema
-from klamm.reply import Reply
+from klamm.runtime.io_thread import new_thread_io
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import waited
 from klamm.server.replication.batch_checks import BatchChecks
-from klamm.steps import waited
 
 if TYPE_CHECKING:
     from klamm.http.message import Handler
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 PREFIX_BYTES: Final = 5
 """A zero byte and the id of the schema."""

@@ -12,7 +12,7 @@ from klamm.console.peers import Peers
 from klamm.console.remote_password import USER, RemotePassword
 from klamm.http.message import pipeline
 from klamm.kproto.uuids import uuid_text
-from klamm.log.io_thread import new_thread_io
+from klamm.runtime.io_thread import new_thread_io
 from klamm.server.http_services import HttpService
 from klamm.server.security.permissions import Operation, Resource, ResourceType
 
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from klamm.console.api import ConsoleApi
     from klamm.http.message import Request, Response
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
-    from klamm.reply import Reply
-    from klamm.seams import Network
+    from klamm.runtime.reply import Reply
+    from klamm.runtime.seams import Network
     from klamm.server.broker import Broker
     from klamm.server.config.addresses import Address
 

@@ -11,7 +11,7 @@ from klamm.kproto.records import Record
 
 if TYPE_CHECKING:
     from klamm.console.schemas import Schemas
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 CUT_CHARACTERS: Final = 4000
 """Lists show as much of a value; all of it has an address of its own."""

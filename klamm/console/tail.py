@@ -9,8 +9,8 @@ from klamm.console.record_filter import Candidate
 from klamm.console.record_pace import RecordPace
 from klamm.console.shown import UnknownSchemaError, row_of
 from klamm.console.topics import is_internal
+from klamm.runtime.steps import in_parts
 from klamm.server.cluster_client import LATEST
-from klamm.steps import in_parts
 
 if TYPE_CHECKING:
     from klamm.console.batch_reader import BatchReader
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from klamm.console.record_filter import Test
     from klamm.console.request_observer import RequestObserver
     from klamm.console.schemas import Schemas
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 Json = dict[str, Any]
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
     from klamm.console.parameters import Parameters
     from klamm.metadata.image.topics import TopicImage
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 Json = dict[str, Any]
 

@@ -8,18 +8,18 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from klamm.console.errors import ConsoleError
 from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest
 from klamm.metadata.image.image import TOPIC_RESOURCE
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import in_parts
 from klamm.server.cluster_client import EARLIEST, LATEST, MAX_TIMESTAMP
 from klamm.server.config.definitions import TOPIC
 from klamm.server.config.describe import DYNAMIC_TOPIC_CONFIG, describe_all, documentation_of
 from klamm.server.topic_listing import INTERNAL_TOPICS
-from klamm.steps import in_parts
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
     from klamm.console.parameters import Parameters
     from klamm.metadata.image.topics import TopicImage
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 Json = dict[str, Any]
 

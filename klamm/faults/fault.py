@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 if TYPE_CHECKING:
+    from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
-    from klamm.request import RequestContext
 
 
 class Fault(NamedTuple):

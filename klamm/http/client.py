@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, cast
 import h11
 
 from klamm.http.message import Request, Response
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from klamm.seams import Clock, Network
+    from klamm.runtime.seams import Clock, Network
 
 
 class NotSentError(OSError):

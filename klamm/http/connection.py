@@ -12,10 +12,10 @@ import h11
 
 from klamm.http.message import Handler, Request, Response, text_response
 from klamm.http.streamed_body import StreamedBody
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
-    from klamm.seams import Clock, Timer
+    from klamm.runtime.seams import Clock, Timer
 
 log = logging.getLogger(__name__)
 

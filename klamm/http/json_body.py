@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.steps import in_parts
+from klamm.runtime.steps import in_parts
 
 if TYPE_CHECKING:
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 _ITEMS_PER_STEP: Final = 50
 

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, TypeAlias
 from urllib.parse import parse_qsl
 
 from klamm.http.streamed_body import StreamedBody
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 
 TEXT: Final = "text/plain; charset=utf-8"
 

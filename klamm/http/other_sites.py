@@ -10,7 +10,7 @@ from klamm.http.message import text_response
 
 if TYPE_CHECKING:
     from klamm.http.message import Handler, Request, Response
-    from klamm.reply import Reply
+    from klamm.runtime.reply import Reply
 
 
 def refuse_other_sites(request: Request, following: Handler) -> Response | Reply[Response]:

@@ -9,7 +9,7 @@ from klamm.http.connection import BodyMemory, HttpConnection, Limits
 
 if TYPE_CHECKING:
     from klamm.http.message import Handler
-    from klamm.seams import Clock, Listening, Network, TlsContext
+    from klamm.runtime.seams import Clock, Listening, Network, TlsContext
 
 
 class HttpServer:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 
 
 class StreamedBody:

@@ -15,19 +15,19 @@ from klamm.kproto.errors import KafkaError, info
 from klamm.kproto.metadata_records import NoOpRecord
 from klamm.kproto.schema import Message
 from klamm.log.machine import Decision, Driver
-from klamm.log.timers import SetTimer
 from klamm.metadata.controller.activation import activate
 from klamm.metadata.controller.commands import Command, Commands
 from klamm.metadata.controller.controller import Controller, ControllerSettings
 from klamm.metadata.controller.requests import DECISIONS, DIRECT_DECISIONS
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
+from klamm.runtime.timers import SetTimer
 
 if TYPE_CHECKING:
     from klamm.metadata.controller.config_changes import ConfigRules
     from klamm.metadata.image.cluster import ControllerRegistration
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.metadata.metadata_log import MetadataLog
-    from klamm.seams import Clock, Entropy
+    from klamm.runtime.seams import Clock, Entropy
 
 R = TypeVar("R")
 

@@ -17,7 +17,7 @@ from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.metadata.log_replay import LogReplay, log_batches
 
 if TYPE_CHECKING:
-    from klamm.log.partition_log import PartitionLog
+    from klamm.log.partition.partition_log import PartitionLog
     from klamm.metadata.raft.log_index import OffsetAndEpoch
     from klamm.metadata.snapshot_file import Snapshot
 

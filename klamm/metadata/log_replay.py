@@ -13,8 +13,8 @@ from klamm.kproto import metadata_records as m
 from klamm.kproto import records
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.schema import Message
-from klamm.log.disk import Disk
-from klamm.log.partition_log import PartitionLog
+from klamm.log.disk.disk import Disk
+from klamm.log.partition.partition_log import PartitionLog
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.metadata.raft.history import BOOTSTRAP_OFFSET, QuorumHistory, quorum_records
 from klamm.metadata.raft.log_index import BOOTSTRAP_SNAPSHOT_ID, OffsetAndEpoch

@@ -15,9 +15,9 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.metadata_records import BeginTransactionRecord, EndTransactionRecord
 from klamm.kproto.schema import Message
-from klamm.log import validation
+from klamm.log.dirs.log_dir import TooManyOpenFiles
 from klamm.log.log_config import INT64_MAX, LogConfig
-from klamm.log.log_dir import TooManyOpenFiles
+from klamm.log.partition import validation
 from klamm.metadata.raft import election_state
 from klamm.metadata.raft.core import Raft
 from klamm.metadata.raft.events import (
@@ -37,11 +37,11 @@ from klamm.metadata.raft.roles import Role
 from klamm.metadata.record_codec import control_batch, data_batch
 
 if TYPE_CHECKING:
-    from klamm.channel import Traffic
-    from klamm.log.io_thread import Completion
-    from klamm.log.partition_log import PartitionLog
+    from klamm.client.channel import Traffic
+    from klamm.log.partition.partition_log import PartitionLog
     from klamm.metadata.raft.replica_events import Effect, Input
-    from klamm.seams import Clock, Timer
+    from klamm.runtime.io_thread import Completion
+    from klamm.runtime.seams import Clock, Timer
 
 _logger = logging.getLogger(__name__)
 

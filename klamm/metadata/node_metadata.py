@@ -38,18 +38,18 @@ from klamm.metadata.raft.roles import Role
 from klamm.metadata.raft.voters import VoterEndpoint, VoterSet
 from klamm.metadata.snapshots import Snapshots
 from klamm.metadata.storage_format import Storage, StorageError
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
-    from klamm.channel import Channels
+    from klamm.client.channel import Channels
     from klamm.kproto.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
-    from klamm.log.log_dirs import LogDirs
+    from klamm.log.dirs.log_dirs import LogDirs
     from klamm.metadata.controller.config_changes import ConfigRules
     from klamm.metadata.controller.delegation_tokens import TokenControl
     from klamm.metadata.raft.log_index import OffsetAndEpoch
     from klamm.metadata.replication import MetadataReplication
     from klamm.metadata.snapshot_file import Snapshot
-    from klamm.seams import Clock, Entropy
+    from klamm.runtime.seams import Clock, Entropy
 
 _logger = logging.getLogger(__name__)
 

@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.metadata_records import FeatureLevelRecord
+from klamm.kproto.request import LOOPBACK
 from klamm.kproto.schema import Message
-from klamm.log import checkpoint
-from klamm.log.dir_checkpoints import METADATA_TOPIC
+from klamm.log.dirs import checkpoint
+from klamm.log.dirs.dir_checkpoints import METADATA_TOPIC
 from klamm.metadata import features
 from klamm.metadata.controller.delegation_tokens import TokenSettings
 from klamm.metadata.controller.elections import ElectionSettings
@@ -38,13 +39,12 @@ from klamm.metadata.storage_format import (
     metadata_directory,
     partitions_in,
 )
-from klamm.request import LOOPBACK
 
 if TYPE_CHECKING:
-    from klamm.log.log_dir import LogDir
-    from klamm.log.log_dirs import LogDirs
-    from klamm.log.partition_log import PartitionLog
-    from klamm.seams import Entropy
+    from klamm.log.dirs.log_dir import LogDir
+    from klamm.log.dirs.log_dirs import LogDirs
+    from klamm.log.partition.partition_log import PartitionLog
+    from klamm.runtime.seams import Entropy
 
 
 class MetadataSettings(NamedTuple):

@@ -11,7 +11,7 @@ from klamm.kproto.messages.describe_quorum import DescribeQuorumRequest, Describ
 from klamm.metadata.controller.topic_names import CLUSTER_METADATA
 from klamm.metadata.raft.core import Raft
 from klamm.metadata.raft.leader import Leader, Progress
-from klamm.steps import Pace, Work, do_at_once
+from klamm.runtime.steps import Pace, Work, do_at_once
 
 Topic = DescribeQuorumResponse.TopicData
 Partition = Topic.PartitionData

@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from klamm.channel import Channel, Channels
+from klamm.client.channel import Channel, Channels
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
@@ -36,11 +36,11 @@ from klamm.metadata.raft.replica_events import (
     WriteSnapshot,
 )
 from klamm.metadata.snapshot_file import Snapshot, decode_snapshot, file_name
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
-    from klamm.channel import Traffic
-    from klamm.log.disk import File
+    from klamm.client.channel import Traffic
+    from klamm.log.disk.disk import File
     from klamm.metadata.metadata_log import MetadataLog
 
 _logger = logging.getLogger(__name__)

@@ -19,7 +19,7 @@ from klamm.kproto.control_records import (
 )
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.schema import Message
-from klamm.log.disk import Disk
+from klamm.log.disk.disk import Disk
 from klamm.metadata.raft.log_index import OffsetAndEpoch
 from klamm.metadata.raft.voters import VoterSet
 from klamm.metadata.record_codec import control_batch, data_batch, decode_record

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, NamedTuple
 from klamm.kproto import records
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.uuids import uuid_text
-from klamm.log.checkpoint import RECOVERY_POINT
-from klamm.log.dir_checkpoints import METADATA_TOPIC
-from klamm.log.dump.batch_walk import BatchAt, walk
-from klamm.log.dump.data_files import partition_name
-from klamm.log.segment_names import LOG_SUFFIX
-from klamm.log.verify.findings import ERROR, INFO, WARNING, Finding, Report
+from klamm.log.dirs.checkpoint import RECOVERY_POINT
+from klamm.log.dirs.dir_checkpoints import METADATA_TOPIC
+from klamm.log.segment.segment_names import LOG_SUFFIX
+from klamm.log.tools.dump.batch_walk import BatchAt, walk
+from klamm.log.tools.dump.data_files import partition_name
+from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Finding, Report
 from klamm.metadata.image.image import MetadataImage
 from klamm.metadata.log_replay import LogReplay
 from klamm.metadata.raft import election_state
@@ -28,8 +28,8 @@ from klamm.metadata.snapshot_file import BOOTSTRAP_FILE, decode_snapshot, file_n
 from klamm.metadata.storage_format import METADATA_PARTITION_DIR
 
 if TYPE_CHECKING:
-    from klamm.log.disk import Disk
-    from klamm.log.verify.directory_check import DirectoryChecked
+    from klamm.log.disk.disk import Disk
+    from klamm.log.tools.verify.directory_check import DirectoryChecked
 
 _NO_START = "Kafka and klamm refuse to start"
 

@@ -13,12 +13,12 @@ from typing import NamedTuple
 from klamm.kproto.metadata_records import FeatureLevelRecord
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import METADATA_TOPIC_ID, uuid_text
-from klamm.log import partition_metadata
-from klamm.log.leftovers import parse_name
-from klamm.log.log_dir import LogDir
-from klamm.log.log_dirs import LogDirs
-from klamm.log.meta_properties import MetaProperties
-from klamm.log.survey import has_records
+from klamm.log.dirs.leftovers import parse_name
+from klamm.log.dirs.log_dir import LogDir
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.dirs.meta_properties import MetaProperties
+from klamm.log.dirs.survey import has_records
+from klamm.log.partition import partition_metadata
 from klamm.metadata import features
 from klamm.metadata.raft.log_index import BOOTSTRAP_SNAPSHOT_ID
 from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet

@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from klamm.log import checkpoint
-from klamm.log.dump.data_files import partition_name
+from klamm.log.dirs import checkpoint
 from klamm.log.log_config import LogConfig
-from klamm.log.repair.actions import WRITE, Action, Actions
-from klamm.log.repair.directory_repair import Planner, repair_directory
-from klamm.log.repair.partition_repair import PartitionPlan
+from klamm.log.tools.dump.data_files import partition_name
+from klamm.log.tools.repair.actions import WRITE, Action, Actions
+from klamm.log.tools.repair.directory_repair import Planner, repair_directory
+from klamm.log.tools.repair.partition_repair import PartitionPlan
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.metadata.raft import election_state
 from klamm.metadata.raft.election_state import ElectionState
@@ -23,10 +23,10 @@ from klamm.metadata.snapshot_file import BOOTSTRAP_FILE
 from klamm.metadata.storage_format import METADATA_PARTITION_DIR
 
 if TYPE_CHECKING:
-    from klamm.log.verify.directory_check import DirectoryChecked
-    from klamm.log.verify.partition_check import PartitionChecked
+    from klamm.log.tools.verify.directory_check import DirectoryChecked
+    from klamm.log.tools.verify.partition_check import PartitionChecked
     from klamm.metadata.storage_check import StorageChecked
-    from klamm.seams import Clock, Entropy
+    from klamm.runtime.seams import Clock, Entropy
 
 
 def repair_storage(

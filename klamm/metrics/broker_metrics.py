@@ -11,7 +11,7 @@ from klamm.metrics.page import Sample, labels
 from klamm.metrics.rates import QUANTILES, quantile
 from klamm.metrics.request_samples import request_names
 from klamm.metrics.topic_traffic import COLUMNS, TopicTraffic
-from klamm.steps import Work, in_parts
+from klamm.runtime.steps import Work, in_parts
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataDelta

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.metrics.page import labels
 from klamm.metrics.rates import QUANTILES, quantile
-from klamm.steps import Pace, Work
+from klamm.runtime.steps import Pace, Work
 
 if TYPE_CHECKING:
     from klamm.metrics.page import Page

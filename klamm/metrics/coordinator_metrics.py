@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.coordinators.groups.offsets.group_offsets import OffsetReader
 from klamm.metrics.page import Sample, labels
+from klamm.runtime.steps import Work, in_parts, waited
 from klamm.server.network.transaction_channels import TransactionChannels
 from klamm.server.shares.end_offsets import end_offsets
-from klamm.steps import Work, in_parts, waited
 
 if TYPE_CHECKING:
     from klamm.coordinators.groups.group import Group

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable
 from math import isinf, isnan
 from typing import Final
 
-from klamm.reply import Reply
-from klamm.steps import Work, in_parts
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Work, in_parts
 
 TEXT: Final = "text/plain; version=0.0.4; charset=utf-8"
 OPEN_METRICS: Final = "application/openmetrics-text; version=1.0.0; charset=utf-8"

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from klamm.metrics.page import labels
+from klamm.runtime.steps import Work, in_parts
 from klamm.server.config.addresses import address_text
-from klamm.steps import Work, in_parts
 
 if TYPE_CHECKING:
-    from klamm.log.partition_log import PartitionLog
+    from klamm.log.partition.partition_log import PartitionLog
     from klamm.metrics.page import Page
     from klamm.server.broker import Broker
     from klamm.server.replication.partition import Partition

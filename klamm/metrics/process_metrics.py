@@ -9,13 +9,13 @@ import sys
 import threading
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.log.disk import RealDisk
+from klamm.log.disk.disk import RealDisk
 from klamm.metrics.page import labels
 
 if TYPE_CHECKING:
     from klamm.metrics.page import Page
     from klamm.metrics.rates import Rates
-    from klamm.seams import Clock
+    from klamm.runtime.seams import Clock
 
 _HEAP: Final = labels(area="heap")
 _THREAD: Final = getattr(resource, "RUSAGE_THREAD", resource.RUSAGE_SELF)

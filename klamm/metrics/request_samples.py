@@ -14,11 +14,11 @@ from klamm.kproto import errors
 from klamm.kproto.apis import APIS, FETCH
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.schema import Struct
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.network.request_counts import is_follower
 
 if TYPE_CHECKING:
-    from klamm.seams import Clock, Timer
+    from klamm.runtime.seams import Clock, Timer
     from klamm.server.network.connection import Connection
     from klamm.server.network.listener import Listener
     from klamm.server.network.node_listeners import NodeListeners

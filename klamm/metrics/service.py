@@ -17,9 +17,9 @@ from klamm.metrics.process_metrics import ProcessMetrics
 from klamm.metrics.rates import Rates
 from klamm.metrics.request_samples import RequestSamples
 from klamm.metrics.topic_traffic import TopicTraffic
+from klamm.runtime.steps import Steps
 from klamm.server.http_services import HttpService
 from klamm.server.security.permissions import CLUSTER, Operation, Resource
-from klamm.steps import Steps
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -28,10 +28,10 @@ if TYPE_CHECKING:
     from klamm.http.streamed_body import StreamedBody
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.registry.service import RegistryService
-    from klamm.reply import Reply
+    from klamm.runtime.reply import Reply
+    from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.replication.partition import Partition
-    from klamm.steps import Work
 
 log = logging.getLogger(__name__)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
-from klamm.steps import Work, in_parts
+from klamm.runtime.steps import Work, in_parts
 
 if TYPE_CHECKING:
     from klamm.server.replication.partition import Partition

@@ -7,8 +7,8 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from klamm.kproto.request import ANONYMOUS
 from klamm.presets.certificates import Files, certificates
-from klamm.request import ANONYMOUS
 from klamm.server.config.addresses import address_text
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.config.local_cluster import LocalNode

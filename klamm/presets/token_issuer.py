@@ -13,14 +13,14 @@ from urllib.parse import parse_qsl, unquote
 
 from klamm.http.message import Response
 from klamm.http.server import HttpServer
+from klamm.kproto.request import LOOPBACK
 from klamm.presets.secure_folder import refuse_foreign, write_private
-from klamm.request import LOOPBACK
 from klamm.server.config.addresses import address_text
 from klamm.server.config.client_listener import advertised_host
 
 if TYPE_CHECKING:
     from klamm.http.message import Request
-    from klamm.seams import Clock, Network
+    from klamm.runtime.seams import Clock, Network
 
 AUDIENCE: Final = "kafka"
 ISSUER: Final = "klamm"

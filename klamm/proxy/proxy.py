@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from klamm.proxy.addresses import Address
     from klamm.proxy.faults import Faults
     from klamm.proxy.watcher import Watcher
-    from klamm.seams import Clock, Listening, Network
+    from klamm.runtime.seams import Clock, Listening, Network
 
 log = logging.getLogger(__name__)
 

@@ -29,8 +29,8 @@ from klamm.proxy.trace import Event, Trace
 from klamm.proxy.variables import Variables
 
 if TYPE_CHECKING:
-    from klamm.sasl_login import Login
-    from klamm.seams import Clock, Network
+    from klamm.client.sasl_login import Login
+    from klamm.runtime.seams import Clock, Network
 
 RESPONSE_TIMEOUT_MS: Final = 30_000.0
 _RETRY_TIMEOUT_MS: Final = 15_000.0

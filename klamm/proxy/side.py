@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from klamm.kproto.frame import SCRATCH_BYTES, Chunks, FrameReader, SpareBuffers
-from klamm.stream import Stream
+from klamm.system.stream import Stream
 
 _FRAME_SIZE_MAX: Final = 0x7FFFFFFF
 _SOCKET: Final = 1

@@ -22,7 +22,7 @@ from klamm.registry.errors import (
 )
 from klamm.registry.json_text import compact_json
 from klamm.registry.operations import OPERATIONS, READING_ALL, READING_BODIES, Operations, RawText, Result
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 
 V1: Final = "application/vnd.schemaregistry.v1+json"
 _TYPES: Final = (V1, "application/vnd.schemaregistry+json", "application/json")

@@ -10,13 +10,13 @@ from klamm.http.client import NotSentError
 from klamm.http.message import Handler, Request, Response
 from klamm.registry.api import error_response
 from klamm.registry.errors import FORWARDING_FAILED, NO_PRIMARY
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.config.addresses import Address
 from klamm.server.security.node_secret import VARIABLE
 
 if TYPE_CHECKING:
     from klamm.http.client import HttpClient
-    from klamm.seams import Clock
+    from klamm.runtime.seams import Clock
 
 FORWARDED: Final = "x-forward"
 """The header of forwarded requests, as in Confluent's registry. They are not forwarded again."""

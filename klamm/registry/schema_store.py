@@ -10,18 +10,18 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.log.in_turns import InTurns
 from klamm.log.machine import Driver
 from klamm.registry.operations import Operations, Result
 from klamm.registry.records import RegistryRecord
 from klamm.registry.schemas_log import SchemasLog, load
 from klamm.registry.state import RegistryState
-from klamm.reply import Reply
+from klamm.runtime.in_turns import InTurns
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition
-    from klamm.log.io_thread import IoThread
-    from klamm.seams import Clock, Timer
+    from klamm.runtime.io_thread import IoThread
+    from klamm.runtime.seams import Clock, Timer
 
 log = logging.getLogger(__name__)
 

@@ -13,7 +13,6 @@ from klamm.kproto.messages.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 )
-from klamm.log.io_thread import new_thread_io
 from klamm.metadata.controller.config_changes import SET
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.registry.api import RegistryApi, error_response
@@ -22,6 +21,7 @@ from klamm.registry.forwarding import HERE, Forwarding
 from klamm.registry.operations import OPERATIONS
 from klamm.registry.records import TOPIC
 from klamm.registry.schema_store import SchemaStore
+from klamm.runtime.io_thread import new_thread_io
 from klamm.server.config.addresses import Address
 from klamm.server.http_services import HttpService
 from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
@@ -33,8 +33,8 @@ if TYPE_CHECKING:
 
     from klamm.kproto.schema import Message
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
-    from klamm.reply import Reply
-    from klamm.seams import Network, Timer
+    from klamm.runtime.reply import Reply
+    from klamm.runtime.seams import Network, Timer
     from klamm.server.broker import Broker
     from klamm.server.replication.partition import Partition
 

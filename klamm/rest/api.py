@@ -16,11 +16,11 @@ from klamm.rest.errors import RestError, from_kafka
 
 if TYPE_CHECKING:
     from klamm.http.message import Request
-    from klamm.reply import Reply
     from klamm.rest.cluster import Cluster
     from klamm.rest.reading import RecordReader
     from klamm.rest.schema_values import SchemaValues
-    from klamm.steps import Steps, Work
+    from klamm.runtime.reply import Reply
+    from klamm.runtime.steps import Steps, Work
 
 Operation = Callable[[Call], "Work[Any]"]
 """Returns the tree of the response, or a status with it, or the whole response."""

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from klamm.metadata.image.topics import TopicImage
     from klamm.rest.cluster import Cluster
     from klamm.rest.schema_values import SchemaValues
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 Json = dict[str, Any]
 

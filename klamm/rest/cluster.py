@@ -14,8 +14,8 @@ from klamm.server.cluster_client import ClusterClient
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message, RecordBytes
     from klamm.metadata.image.topics import TopicImage
+    from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
-    from klamm.steps import Work
 
 TOPIC: Final = 2
 """The resource type of topics in requests about settings."""

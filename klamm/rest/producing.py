@@ -14,7 +14,7 @@ from klamm.kproto.records import Headers, Record, build_batch
 if TYPE_CHECKING:
     from klamm.metadata.image.topics import TopicImage
     from klamm.rest.cluster import Cluster
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 _BATCH_BYTES: Final = 256 * 1024
 _BATCH_RECORDS: Final = 500

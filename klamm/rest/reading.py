@@ -17,21 +17,21 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.record_encoding import CorruptBatch
 from klamm.registry.json_text import compact_json, read_json
-from klamm.reply import Reply
 from klamm.rest.call import Call
 from klamm.rest.cluster import Cluster
 from klamm.rest.errors import RestError
 from klamm.rest.v3_records import parse_time
 from klamm.rest.values import as_base64
+from klamm.runtime.reply import Reply
 from klamm.server.cluster_client import EARLIEST, LATEST
 from klamm.server.replication.batch_checks import BatchChecks
 
 if TYPE_CHECKING:
     from klamm.http.streamed_body import StreamedBody
-    from klamm.log.io_thread import IoThread
     from klamm.metadata.image.topics import TopicImage
     from klamm.rest.schema_values import SchemaValues
-    from klamm.steps import Steps, Work
+    from klamm.runtime.io_thread import IoThread
+    from klamm.runtime.steps import Steps, Work
 
 log = logging.getLogger(__name__)
 

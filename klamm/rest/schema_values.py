@@ -19,11 +19,11 @@ from klamm.rest.errors import (
     RestError,
 )
 from klamm.rest.values import Encoder
-from klamm.steps import waited
+from klamm.runtime.steps import waited
 
 if TYPE_CHECKING:
     from klamm.http.message import Handler
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 KINDS: Final = {"AVRO": "AVRO", "JSONSCHEMA": "JSON", "PROTOBUF": "PROTOBUF"}
 """The formats of requests, and the names of their schema types."""

@@ -6,21 +6,21 @@ import re
 from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
-from klamm.log.io_thread import new_thread_io
 from klamm.rest.api import RestApi
 from klamm.rest.cluster import Cluster
 from klamm.rest.reading import RecordReader
 from klamm.rest.schema_values import SchemaValues
+from klamm.runtime.io_thread import new_thread_io
+from klamm.runtime.steps import Steps
 from klamm.server.http_services import HttpService
 from klamm.server.security.permissions import Operation, Resource, ResourceType
-from klamm.steps import Steps
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from klamm.http.message import Handler, Request, Response
-    from klamm.reply import Reply
-    from klamm.seams import Network
+    from klamm.runtime.reply import Reply
+    from klamm.runtime.seams import Network
     from klamm.server.broker import Broker
 
 

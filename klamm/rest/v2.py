@@ -10,12 +10,12 @@ from klamm.rest.call import Call, Json, as_object, check_fields, optional
 from klamm.rest.errors import RestError, from_kafka, partition_not_found, topic_not_found
 from klamm.rest.producing import Appended, NewRecord, produce
 from klamm.rest.values import ENCODERS, Encoder, encoded
+from klamm.runtime.steps import in_parts
 from klamm.server.cluster_client import EARLIEST, LATEST
-from klamm.steps import in_parts
 
 if TYPE_CHECKING:
     from klamm.metadata.image.partition import PartitionRegistration
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 MEDIA_TYPE: Final = "application/vnd.kafka.v2+json"
 _FORMATS: Final = {

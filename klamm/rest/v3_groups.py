@@ -15,11 +15,11 @@ from klamm.rest.call import Call, Json
 from klamm.rest.cluster import check
 from klamm.rest.errors import RestError
 from klamm.rest.v3_resources import Links
-from klamm.steps import in_parts
+from klamm.runtime.steps import in_parts
 
 if TYPE_CHECKING:
     from klamm.rest.cluster import Cluster
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 _TYPES: Final = ("classic", "consumer")
 _LAGS_PER_STEP: Final = 100

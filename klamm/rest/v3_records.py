@@ -14,10 +14,10 @@ from klamm.rest.producing import Appended, NewRecord, produce
 from klamm.rest.schema_values import KINDS
 from klamm.rest.v3_resources import Links
 from klamm.rest.values import ENCODERS, encoded, from_base64
-from klamm.steps import in_parts
+from klamm.runtime.steps import in_parts
 
 if TYPE_CHECKING:
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 _FIELDS: Final = frozenset({"partition_id", "headers", "key", "value", "timestamp"})
 _PARTS: Final = ("key", "value")

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from klamm.metadata.image.cluster import BrokerRegistration
     from klamm.metadata.image.partition import PartitionRegistration
     from klamm.metadata.image.topics import TopicImage
-    from klamm.steps import Work
+    from klamm.runtime.steps import Work
 
 _SOURCES: Final = {
     1: "DYNAMIC_TOPIC_CONFIG",

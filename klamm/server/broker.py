@@ -9,15 +9,16 @@ from klamm.server.network.request_counts import RequestCounts
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from klamm.channel import Channels
+    from klamm.client.channel import Channels
     from klamm.coordinators.groups.group_coordinator import GroupCoordinator
     from klamm.coordinators.shares.share_coordinator import ShareCoordinator
     from klamm.coordinators.transactions.transaction_coordinator import TransactionCoordinator
-    from klamm.log.log_dirs import LogDirs
+    from klamm.log.dirs.log_dirs import LogDirs
     from klamm.metadata.image.cluster import ClusterImage
     from klamm.metadata.image.topics import TopicImage
     from klamm.metadata.node_metadata import MetadataNode
-    from klamm.seams import Clock, Entropy
+    from klamm.runtime.seams import Clock, Entropy
+    from klamm.runtime.steps import Work
     from klamm.server.broker_lifecycle import BrokerLifecycle
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.config.settings import Settings
@@ -34,7 +35,6 @@ if TYPE_CHECKING:
     from klamm.server.shares.state_client import ShareStateClient
     from klamm.server.streams_topics import StreamsTopics
     from klamm.server.topic_creation import TopicCreation
-    from klamm.steps import Work
 
 
 class Broker:

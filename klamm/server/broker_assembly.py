@@ -9,6 +9,7 @@ from klamm.coordinators.groups.group_coordinator import GROUP_METADATA_TOPIC, Gr
 from klamm.coordinators.groups.group_settings import group_settings
 from klamm.coordinators.shares import SHARE_STATE_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
+from klamm.runtime.steps import Steps, Work
 from klamm.server.broker import Broker
 from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.config.settings import Settings
@@ -26,17 +27,16 @@ from klamm.server.security.permissions import Operation
 from klamm.server.security.topic_access import refused_topics
 from klamm.server.streams_topics import StreamsTopics
 from klamm.server.topic_creation import TopicCreation
-from klamm.steps import Steps, Work
 
 if TYPE_CHECKING:
-    from klamm.channel import Channels
+    from klamm.client.channel import Channels
     from klamm.coordinators.shares.share_coordinator import ShareCoordinator
     from klamm.coordinators.transactions.transaction_coordinator import TransactionCoordinator
-    from klamm.log.io_thread import IoThread
-    from klamm.log.log_dirs import LogDirs
+    from klamm.kproto.request import RequestContext
+    from klamm.log.dirs.log_dirs import LogDirs
     from klamm.metadata.node_metadata import MetadataNode
-    from klamm.request import RequestContext
-    from klamm.seams import Entropy
+    from klamm.runtime.io_thread import IoThread
+    from klamm.runtime.seams import Entropy
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.shares.end_offsets import Partitions
     from klamm.server.shares.state_client import ShareStateClient

@@ -20,10 +20,10 @@ from klamm.metadata.controller.topic_names import IGNORES_CASE
 from klamm.metadata.image.cluster import VersionRange
 
 if TYPE_CHECKING:
-    from klamm.log.log_dirs import LogDirs
+    from klamm.log.dirs.log_dirs import LogDirs
     from klamm.metadata.image.cluster import Endpoint
     from klamm.metadata.node_metadata import MetadataNode
-    from klamm.seams import Clock, Entropy, Timer
+    from klamm.runtime.seams import Clock, Entropy, Timer
     from klamm.server.network.controller_channel import ControllerClient
 
 _logger = logging.getLogger(__name__)

@@ -16,9 +16,9 @@ from klamm.server.service import Service
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition
     from klamm.log.cleaner.child import CleanerChild
-    from klamm.log.io_thread import IoThread
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
-    from klamm.seams import Clock
+    from klamm.runtime.io_thread import IoThread
+    from klamm.runtime.seams import Clock
     from klamm.server.broker import Broker
     from klamm.server.network.node_listeners import NodeListeners
     from klamm.server.replication.partition import Partition

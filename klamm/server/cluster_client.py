@@ -13,23 +13,23 @@ from typing import TYPE_CHECKING, Any, Final, Self
 from klamm.coordinators.groups.group_coordinator import GROUP_METADATA_TOPIC
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
-from klamm.reply import Reply
-from klamm.request import ANONYMOUS, RequestContext
+from klamm.kproto.request import ANONYMOUS, RequestContext
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Steps
 from klamm.server.network.call import Call
 from klamm.server.network.request_counts import RequestCount
 from klamm.server.network.routes import KnownHeader, find_route
 from klamm.server.network.transaction_channels import TransactionChannels
 from klamm.server.quotas.connection_quotas import canonical
-from klamm.steps import Steps
 
 if TYPE_CHECKING:
     from klamm.http.message import Request
     from klamm.kproto.schema import Message
     from klamm.metadata.image.image import MetadataImage
+    from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.network.broker_channels import BrokerChannel
     from klamm.server.network.transaction_channels import LocalChannel
-    from klamm.steps import Work
 
 LATEST: Final = -1
 EARLIEST: Final = -2

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Protocol, TypeVar
 
 from klamm.kproto import errors
-from klamm.reply import Reply, mapped
+from klamm.runtime.reply import Reply, mapped
 from klamm.server.security import authorized
 
 

@@ -6,20 +6,20 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from klamm.kproto.uuids import uuid_bytes
-from klamm.log.io_thread import InlineIo
-from klamm.log.log_dirs import LogDirs
-from klamm.log.meta_properties import FILE as META_PROPERTIES
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.dirs.meta_properties import FILE as META_PROPERTIES
 from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
 from klamm.metadata.scram_arguments import credential_of
 from klamm.metadata.storage_format import FormatOptions, Storage, open_storage
-from klamm.seams import Entropy, StoppedClock, SystemEntropy
+from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.seams import Entropy, StoppedClock, SystemEntropy
 from klamm.server.config.addresses import parse_address
 from klamm.server.config.node_settings import is_standalone
 from klamm.server.config.profiles import CONTROLLER
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
-    from klamm.log.disk import Disk
+    from klamm.log.disk.disk import Disk
     from klamm.server.config.broker_config import BrokerConfig
 
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, ClassVar
 from klamm.http.message import Handler, Request, Response, Step, pipeline, text_response
 from klamm.http.other_sites import refuse_other_sites
 from klamm.http.server import HttpServer
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.security.node_secret import is_for_nodes
@@ -19,7 +19,7 @@ from klamm.server.service import Service
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
-    from klamm.seams import Clock, Network
+    from klamm.runtime.seams import Clock, Network
     from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.config.listeners import Endpoint

@@ -11,10 +11,10 @@ from klamm.server.replication.directory_reports import DirectoryReports
 from klamm.server.service import Service
 
 if TYPE_CHECKING:
-    from klamm.log.log_dir import LogDir
-    from klamm.log.partition_log import PartitionLog
+    from klamm.log.dirs.log_dir import LogDir
+    from klamm.log.partition.partition_log import PartitionLog
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
-    from klamm.seams import Timer
+    from klamm.runtime.seams import Timer
     from klamm.server.broker import Broker
 
 log = logging.getLogger(__name__)

@@ -12,13 +12,13 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from klamm.kproto.errors import KafkaError
-from klamm.log.disk import RealDisk
-from klamm.log.io_thread import Completion, NewIo, new_inline_io, new_thread_io
-from klamm.log.log_dirs import LogDirs
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk.disk import RealDisk
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.metadata.node_metadata import MetadataNode
 from klamm.metadata.storage_format import FormatOptions, StorageError, open_storage
-from klamm.seams import Clock, Entropy, Network, SystemClock, SystemEntropy, TcpNetwork
+from klamm.runtime.io_thread import Completion, NewIo, new_inline_io, new_thread_io
+from klamm.runtime.seams import Clock, Entropy, Network, SystemClock, SystemEntropy, TcpNetwork
 from klamm.server.broker_assembly import new_broker
 from klamm.server.broker_services import (
     CleanerService,
@@ -45,8 +45,8 @@ from klamm.server.start_watch import StartWatch, no_leader
 
 if TYPE_CHECKING:
     from klamm.log.cleaner.child import CleanerChild
-    from klamm.log.disk import Disk
-    from klamm.log.loading import Loading, Progress
+    from klamm.log.dirs.loading import Loading, Progress
+    from klamm.log.disk.disk import Disk
     from klamm.log.log_config import LogConfig
     from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig

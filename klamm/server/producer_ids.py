@@ -13,7 +13,7 @@ from klamm.server.network.controller_wait import ControllerWait
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
-    from klamm.reply import Reply
+    from klamm.runtime.reply import Reply
     from klamm.server.broker_lifecycle import BrokerLifecycle
     from klamm.server.network.controller_channel import ControllerChannel
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.network.controller_wait import ControllerWait
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
@@ -16,9 +16,9 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.metadata.node_metadata import MetadataNode
+    from klamm.runtime.steps import Work
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.network.controller_channel import ControllerChannel
-    from klamm.steps import Work
 
 log = logging.getLogger(__name__)
 

@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from klamm.kproto import errors
+from klamm.kproto.request import ReachedAddress, located
 from klamm.metadata.image.cluster import ClusterImage, Endpoint
 from klamm.metadata.image.partition import PartitionRegistration
-from klamm.request import ReachedAddress, located
 
 INTERNAL_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state", "__share_group_state"})
 

@@ -10,8 +10,8 @@ import asyncio
 import socket
 from collections.abc import Callable
 
-from klamm.seams import Listening, TcpNetwork, TlsContext
-from klamm.tcp import TcpListening, cannot_listen
+from klamm.runtime.seams import Listening, TcpNetwork, TlsContext
+from klamm.system.tcp import TcpListening, cannot_listen
 
 
 class HeldPorts(TcpNetwork):
@@ -55,7 +55,9 @@ class HeldPorts(TcpNetwork):
 
 def _bound(host: str, port: int, *, is_shared: bool = True) -> socket.socket:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    bound = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)  # for TCP_NODELAY, as in `klamm/tcp.py`
+    bound = socket.socket(
+        family, socket.SOCK_STREAM, socket.IPPROTO_TCP
+    )  # for TCP_NODELAY, as in `klamm/system/tcp.py`
     try:
         # Without SO_REUSEPORT, another process can take the port before the node listens.
         if is_shared and hasattr(socket, "SO_REUSEPORT"):

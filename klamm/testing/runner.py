@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
-    from klamm.wire_client import WireClient
+    from klamm.client.wire_client import WireClient
 
 
 class ClusterError(RuntimeError):

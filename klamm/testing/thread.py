@@ -12,12 +12,12 @@ import threading
 from collections.abc import Coroutine, Mapping
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from klamm.client.wire_client import WireClient
 from klamm.testing.ports import HeldPorts
 from klamm.testing.runner import ClusterError
-from klamm.wire_client import WireClient
 
 if TYPE_CHECKING:
-    from klamm.log.disk import Disk
+    from klamm.log.disk.disk import Disk
     from klamm.server.config.local_cluster import LocalNode
     from klamm.server.node import Node
     from klamm.testing.security import Security
@@ -71,7 +71,7 @@ class ThreadRunner:
 
     def start(self) -> dict[int, str]:
         if self._data_dir:
-            from klamm.log.descriptors import OPEN_MAX, raise_descriptor_limit
+            from klamm.system.descriptors import OPEN_MAX, raise_descriptor_limit
 
             raise_descriptor_limit(OPEN_MAX)
         self._ready.clear()
@@ -206,7 +206,7 @@ class ThreadRunner:
         return self._security.settings(port, node, self._node_secret(), self._config)
 
     def _node_secret(self) -> str:
-        from klamm.seams import SystemEntropy
+        from klamm.runtime.seams import SystemEntropy
         from klamm.server.security.node_secret import new_secret
 
         self._secret = self._secret or new_secret(SystemEntropy())
@@ -238,14 +238,14 @@ class ThreadRunner:
         return setups
 
     def _log_directory(self, name: str) -> str:
-        from klamm.log.memory_disk import MEMORY_DIRECTORY
+        from klamm.log.disk.memory_disk import MEMORY_DIRECTORY
         from klamm.server.config.values import Paths
 
         return Paths.of(os.path.join(self._data_dir, name)) if self._data_dir else MEMORY_DIRECTORY
 
     def _new_disk(self) -> Disk:
-        from klamm.log.disk import RealDisk
-        from klamm.log.memory_disk import MemoryDisk
+        from klamm.log.disk.disk import RealDisk
+        from klamm.log.disk.memory_disk import MemoryDisk
 
         return RealDisk() if self._data_dir else MemoryDisk()
 
@@ -253,8 +253,8 @@ class ThreadRunner:
 def _cluster_id(setup: _NodeSetup) -> str:
     """The cluster id in a node's directory, or a new one."""
     from klamm.kproto.uuids import uuid_text
-    from klamm.log import meta_properties
-    from klamm.seams import SystemEntropy
+    from klamm.log.dirs import meta_properties
+    from klamm.runtime.seams import SystemEntropy
 
     known = meta_properties.read(setup.disk, f"{setup.settings['log.dirs']}/{meta_properties.FILE}")
     return uuid_text(SystemEntropy().uuid()) if known is None else known.cluster_id

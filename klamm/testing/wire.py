@@ -1,5 +1,5 @@
-"""The blocking client of `klamm.wire_client`, for tests."""
+"""The blocking client of `klamm.client.wire_client`, for tests."""
 
-from klamm.wire_client import WireClient
+from klamm.client.wire_client import WireClient
 
 __all__ = ["WireClient"]

@@ -11,8 +11,8 @@ from klamm.cli import cluster_directories
 from klamm.cli.cluster_directories import ClusterNode, ClusterOptions, cluster_id_of, free_ports, prepare
 from klamm.cli.main import parser
 from klamm.cli.start_cluster import overrides_of
-from klamm.log.disk import RealDisk
-from klamm.log.meta_properties import MetaProperties, read
+from klamm.log.dirs.meta_properties import MetaProperties, read
+from klamm.log.disk.disk import RealDisk
 from klamm.metadata.raft.voters import VoterSet
 from klamm.metadata.snapshot_file import decode_snapshot
 from klamm.metadata.storage_format import StorageError

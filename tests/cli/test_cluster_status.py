@@ -11,10 +11,10 @@ from typing import Any, cast
 import pytest
 from rich.console import Console
 
-from klamm.channel import Channel
 from klamm.cli.cluster_client import parse_bootstrap
 from klamm.cli.cluster_facts import ClusterState, describe_over
 from klamm.cli.cluster_status import show
+from klamm.client.channel import Channel
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
@@ -24,7 +24,7 @@ from klamm.kproto.messages.describe_topic_partitions import (
     DescribeTopicPartitionsResponse,
 )
 from klamm.kproto.schema import Message
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.testing import Cluster
 
 Topic = DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic

@@ -16,9 +16,9 @@ import pytest
 from compat.ports import free_port
 from compat.waiting import wait_until_ready
 from klamm.cli.main import main
+from klamm.client.sasl_login import SaslLogin
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
-from klamm.sasl_login import SaslLogin
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 

@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from compat.waiting import wait_until
+from klamm.client.wire_client import WireClient
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
-from klamm.wire_client import WireClient
 from tests.cli.test_start_command import run, started
 
 pytestmark = pytest.mark.skipif(not os.path.exists("/proc/net/tcp"), reason="finds the ports in Linux's /proc")

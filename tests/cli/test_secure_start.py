@@ -15,6 +15,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from cryptography import x509
 
 from klamm.cli.secure.start import describe
+from klamm.client.sasl_login import SaslLogin
+from klamm.client.wire_client import WireClient
 from klamm.kproto.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
     AlterUserScramCredentialsResponse,
@@ -27,9 +29,7 @@ from klamm.metadata.scram_keys import salted_password
 from klamm.presets.certificates import Files, certificates
 from klamm.presets.preset import parse_kinds, preset
 from klamm.presets.snippets import snippets
-from klamm.sasl_login import SaslLogin
 from klamm.server.config.values import ConfigError
-from klamm.wire_client import WireClient
 from tests.cli.test_start_command import run, started
 
 

@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 
 from klamm.cli.client_access import access_from
+from klamm.client.sasl_login import SaslLogin
+from klamm.client.wire_client import WireClient
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
@@ -15,8 +17,6 @@ from klamm.kproto.messages.alter_user_scram_credentials import (
 )
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.presets.certificates import certificates
-from klamm.sasl_login import SaslLogin
-from klamm.wire_client import WireClient
 from tests.cli.test_start_command import started
 
 USERS = {

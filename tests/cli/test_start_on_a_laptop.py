@@ -19,7 +19,7 @@ from klamm.testing.wire import WireClient
 
 MACOS = """
 import errno, fcntl, os, resource, struct, sys
-from klamm.log import disk
+from klamm.log.disk import disk
 
 def flock(fd, how):
     # One table for flock and POSIX locks, in which the open file owns the first: Linux has that under another name.

@@ -22,12 +22,12 @@ from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
 from klamm.kproto.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 from klamm.kproto.metadata_records import RemoveTopicRecord, TopicRecord
 from klamm.kproto.records import batches, iter_records, place
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import ZERO_UUID
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
-from klamm.reply import Reply
-from klamm.request import RequestContext
-from klamm.seams import SeededEntropy
-from klamm.steps import do_at_once
+from klamm.runtime.reply import Reply
+from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.steps import do_at_once
 from tests.clock import FakeClock
 
 SETTINGS = GroupSettings(initial_rebalance_delay_ms=0)

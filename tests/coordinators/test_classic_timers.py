@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from klamm.kproto import errors
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from tests.coordinators.group_lab import SETTINGS, GroupLab, result
 
 

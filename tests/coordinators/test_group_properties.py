@@ -19,7 +19,7 @@ from klamm.coordinators.runtime.loading import load
 from klamm.coordinators.runtime.shard import ShardSettings
 from klamm.kproto import errors
 from klamm.kproto.group_records import GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from tests.coordinators.group_lab import SETTINGS, GroupLab, Member, subscription
 
 GROUPS = ("g", "h")

@@ -22,9 +22,9 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.schema import Message, int32, string
 from klamm.log.machine import Decision
-from klamm.log.timers import SetTimer
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
+from klamm.runtime.timers import SetTimer
 from tests.clock import FakeClock
 from tests.coordinators.group_lab import FakePartition, deletion
 

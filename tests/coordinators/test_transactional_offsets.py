@@ -9,8 +9,8 @@ import pytest
 from klamm.coordinators.runtime.coordinator_record import EndTransaction, Producer
 from klamm.kproto import errors
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
-from klamm.reply import Reply
-from klamm.steps import do_at_once
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import do_at_once
 from tests.coordinators.group_lab import SETTINGS, GroupLab, result
 
 PRODUCER = Producer(5, 0)

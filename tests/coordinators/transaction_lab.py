@@ -18,7 +18,7 @@ from klamm.kproto.messages.write_txn_markers import WriteTxnMarkersRequest, Writ
 from klamm.kproto.metadata_records import FeatureLevelRecord, PartitionRecord, RemoveTopicRecord, TopicRecord
 from klamm.kproto.records import batches, iter_records
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from tests.clock import FakeClock
 from tests.coordinators.group_lab import FakePartition, result
 

@@ -14,8 +14,8 @@ import pytest_asyncio
 from klamm.http.client import HttpClient, NotSentError
 from klamm.http.message import Request, Response
 from klamm.http.server import HttpServer
-from klamm.reply import Reply
-from klamm.seams import SystemClock, TcpNetwork
+from klamm.runtime.reply import Reply
+from klamm.runtime.seams import SystemClock, TcpNetwork
 from tests.clock import FakeClock
 
 

@@ -19,7 +19,7 @@ from klamm.kproto.messages.describe_groups import DescribeGroupsRequest, Describ
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.schema import Message, RecordBytes
-from klamm.steps import do_at_once
+from klamm.runtime.steps import do_at_once
 
 VECTORS = Path(__file__).parents[1] / "data" / "vectors"
 NAMES = sorted(path.name.removesuffix(".jsonl.gz") for path in VECTORS.glob("*.jsonl.gz"))

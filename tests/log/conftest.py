@@ -9,14 +9,14 @@ from typing import Any
 import pytest
 
 from klamm.kproto.records import Record, build_batch
-from klamm.log import recovery
-from klamm.log.io_thread import InlineIo, IoThread
+from klamm.log.dirs.log_dir import LogDir
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.log_config import LogConfig
-from klamm.log.log_dir import LogDir
-from klamm.log.log_dirs import LogDirs
-from klamm.log.memory_disk import MemoryDisk
-from klamm.log.partition_log import PartitionLog
-from klamm.seams import SeededEntropy
+from klamm.log.partition import recovery
+from klamm.log.partition.partition_log import PartitionLog
+from klamm.runtime.io_thread import InlineIo, IoThread
+from klamm.runtime.seams import SeededEntropy
 from tests.clock import FakeClock
 from tests.log.data_directory import make_data_directory
 

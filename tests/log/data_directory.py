@@ -9,11 +9,11 @@ from klamm.kproto import records
 from klamm.kproto.metadata_records import ConfigRecord, FeatureLevelRecord, PartitionRecord, TopicRecord
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.uuids import METADATA_TOPIC_ID
-from klamm.log import checkpoint, meta_properties, partition_metadata, recovery, validation
-from klamm.log.disk import RealDisk
-from klamm.log.io_thread import InlineIo
+from klamm.log.dirs import checkpoint, meta_properties
+from klamm.log.dirs.log_dir import LogDir
+from klamm.log.disk.disk import RealDisk
 from klamm.log.log_config import LogConfig
-from klamm.log.log_dir import LogDir
+from klamm.log.partition import partition_metadata, recovery, validation
 from klamm.metadata.raft import election_state
 from klamm.metadata.raft.election_state import ElectionState
 from klamm.metadata.raft.log_index import OffsetAndEpoch
@@ -21,7 +21,8 @@ from klamm.metadata.raft.voters import Voter, VoterSet
 from klamm.metadata.record_codec import data_batch
 from klamm.metadata.snapshot_file import BOOTSTRAP_FILE, encode_snapshot, file_name
 from klamm.metadata.storage_format import METADATA_PARTITION_DIR
-from klamm.seams import SeededEntropy
+from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.seams import SeededEntropy
 from tests.clock import FakeClock
 
 TIME = 1_700_000_000_000

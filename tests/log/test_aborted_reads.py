@@ -9,9 +9,9 @@ import pytest
 
 from klamm.kproto.records import CONTROL_ABORT, CONTROL_COMMIT, Record, build_batch, control_key
 from klamm.log.cleaner.plan import dirtiness, planning
-from klamm.log.partition_log import PartitionLog
-from klamm.log.txn_index import TxnIndex
-from klamm.log.validation import COORDINATOR
+from klamm.log.partition.partition_log import PartitionLog
+from klamm.log.partition.validation import COORDINATOR
+from klamm.log.segment.txn_index import TxnIndex
 from tests.counting import bytecodes
 
 DAY_MS = 86_400_000

@@ -11,9 +11,10 @@ from typing import Any
 
 import pytest
 
-from klamm.log import producer_snapshot, recovery
-from klamm.log.epoch_checkpoint import LeaderEpochs
 from klamm.log.log_config import LogConfig
+from klamm.log.partition import recovery
+from klamm.log.partition.epoch_checkpoint import LeaderEpochs
+from klamm.log.producers import producer_snapshot
 from tests.log.conftest import Lab
 
 CORPUS = Path(__file__).parents[1] / "data" / "damage" / "corpus.jsonl.xz"

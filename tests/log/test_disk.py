@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from klamm.log import disk as disk_module
-from klamm.log.disk import Disk, LockedError, RealDisk
-from klamm.log.faulty_disk import FaultyDisk
-from klamm.log.memory_disk import MemoryDisk
+from klamm.log.disk import disk as disk_module
+from klamm.log.disk.disk import Disk, LockedError, RealDisk
+from klamm.log.disk.faulty_disk import FaultyDisk
+from klamm.log.disk.memory_disk import MemoryDisk
 
 DISKS: dict[str, Callable[[], Disk]] = {
     "real": RealDisk,
@@ -120,7 +120,7 @@ def test_lock_holds_against_another_process(tmp_path: Path) -> None:
     lock = disk.lock(path)
     with pytest.raises(LockedError):
         disk.lock(path)  # must not release the lock of this process
-    program = "import sys; from klamm.log.disk import RealDisk; RealDisk().lock(sys.argv[1])"
+    program = "import sys; from klamm.log.disk.disk import RealDisk; RealDisk().lock(sys.argv[1])"
     result = subprocess.run([sys.executable, "-c", program, path], capture_output=True, text=True, check=False)
     assert "LockedError" in result.stderr
     lock.release()

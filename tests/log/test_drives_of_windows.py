@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from klamm.kproto.records import Record, build_batch
-from klamm.log.disk import RealDisk, RealFile
-from klamm.log.io_thread import InlineIo
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk.disk import RealDisk, RealFile
 from klamm.log.log_config import LogConfig
-from klamm.log.log_dirs import LogDirs
-from klamm.seams import SeededEntropy
+from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.seams import SeededEntropy
 from tests.clock import FakeClock
 
 

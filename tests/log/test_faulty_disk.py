@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from klamm.log.disk_faults import PowerCut
-from klamm.log.faulty_disk import FaultyDisk
+from klamm.log.disk.disk_faults import PowerCut
+from klamm.log.disk.faulty_disk import FaultyDisk
 
 SEEDS = range(60)
 

@@ -7,14 +7,16 @@ import struct
 import pytest
 
 from klamm.kproto.uuids import uuid_bytes
-from klamm.log import checkpoint, meta_properties, partition_metadata, producer_snapshot
-from klamm.log.epoch_checkpoint import LeaderEpochs
-from klamm.log.index_entries import CorruptIndex
-from klamm.log.memory_disk import MemoryDisk
-from klamm.log.offset_index import OffsetIndex
-from klamm.log.producer_entry import BatchMetadata, ProducerStateEntry
-from klamm.log.time_index import TimeIndex
-from klamm.log.txn_index import AbortedTxn, TxnIndex
+from klamm.log.dirs import checkpoint, meta_properties
+from klamm.log.disk.memory_disk import MemoryDisk
+from klamm.log.partition import partition_metadata
+from klamm.log.partition.epoch_checkpoint import LeaderEpochs
+from klamm.log.producers import producer_snapshot
+from klamm.log.producers.producer_entry import BatchMetadata, ProducerStateEntry
+from klamm.log.segment.index_entries import CorruptIndex
+from klamm.log.segment.offset_index import OffsetIndex
+from klamm.log.segment.time_index import TimeIndex
+from klamm.log.segment.txn_index import AbortedTxn, TxnIndex
 
 UUID = "4L6g3nShT-eMCtK--X86sw"
 

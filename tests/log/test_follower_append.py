@@ -9,10 +9,10 @@ import pytest
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import CONTROL_COMMIT, Record, build_batch, control_key
-from klamm.log.epoch_checkpoint import LeaderEpochs
-from klamm.log.partition_log import PartitionLog
-from klamm.log.producer_state import ProducerState
-from klamm.log.segment import LogSegment
+from klamm.log.partition.epoch_checkpoint import LeaderEpochs
+from klamm.log.partition.partition_log import PartitionLog
+from klamm.log.producers.producer_state import ProducerState
+from klamm.log.segment.segment import LogSegment
 
 GAP = 1 << 31
 

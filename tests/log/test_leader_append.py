@@ -10,14 +10,14 @@ import pytest
 
 from klamm.kproto import records
 from klamm.kproto.records import Record
-from klamm.log import validation
-from klamm.log.epoch_checkpoint import LeaderEpochs
-from klamm.log.faulty_disk import FaultyDisk
-from klamm.log.io_thread import DeferredIo
-from klamm.log.log_dir import TooManyOpenFiles
-from klamm.log.partition_log import PartitionLog
-from klamm.log.producer_state import ProducerState
-from klamm.log.segment import LogSegment
+from klamm.log.dirs.log_dir import TooManyOpenFiles
+from klamm.log.disk.faulty_disk import FaultyDisk
+from klamm.log.partition import validation
+from klamm.log.partition.epoch_checkpoint import LeaderEpochs
+from klamm.log.partition.partition_log import PartitionLog
+from klamm.log.producers.producer_state import ProducerState
+from klamm.log.segment.segment import LogSegment
+from klamm.runtime.io_thread import DeferredIo
 
 
 def state(log: Any) -> Any:

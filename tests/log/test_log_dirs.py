@@ -12,13 +12,14 @@ import pytest
 
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
-from klamm.log import checkpoint, deleted_partitions, future_log, retention
-from klamm.log.disk import Disk, RealDisk
-from klamm.log.io_thread import DeferredIo, ThreadIo
+from klamm.log.dirs import checkpoint, deleted_partitions, future_log
+from klamm.log.dirs.log_dir import LogDirError
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk.disk import Disk, RealDisk
 from klamm.log.log_config import LogConfig
-from klamm.log.log_dir import LogDirError
-from klamm.log.log_dirs import LogDirs
-from klamm.seams import SystemClock, SystemEntropy
+from klamm.log.partition import retention
+from klamm.runtime.io_thread import DeferredIo, ThreadIo
+from klamm.runtime.seams import SystemClock, SystemEntropy
 
 ID = b"\x11" * 16
 OTHER = b"\x22" * 16

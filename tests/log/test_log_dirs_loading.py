@@ -10,15 +10,16 @@ from typing import Any
 import pytest
 
 from klamm.kproto.uuids import uuid_text
-from klamm.log import checkpoint, future_log, recovery
-from klamm.log.disk import RealDisk
-from klamm.log.faulty_disk import FaultyDisk
-from klamm.log.io_thread import InlineIo
-from klamm.log.leftovers import PartitionName, parse_name, suffixed_name
+from klamm.log.dirs import checkpoint, future_log
+from klamm.log.dirs.leftovers import PartitionName, parse_name, suffixed_name
+from klamm.log.dirs.log_dir import LogDirError
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk.disk import RealDisk
+from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.log_config import LogConfig
-from klamm.log.log_dir import LogDirError
-from klamm.log.log_dirs import LogDirs
-from klamm.seams import SeededEntropy
+from klamm.log.partition import recovery
+from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.seams import SeededEntropy
 from tests.clock import FakeClock
 
 ID = b"\x11" * 16

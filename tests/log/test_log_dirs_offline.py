@@ -12,14 +12,14 @@ import pytest
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.uuids import LOST_DIR, MIGRATING_DIR, UNASSIGNED_DIR
-from klamm.log.disk import RealDisk
-from klamm.log.io_thread import InlineIo
+from klamm.log.dirs.log_dir import LogDir, LogDirError
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk.disk import RealDisk
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.log_config import LogConfig
-from klamm.log.log_dir import LogDir, LogDirError
-from klamm.log.log_dirs import LogDirs
-from klamm.log.memory_disk import MemoryDisk
-from klamm.log.partition_log import PartitionLog
-from klamm.seams import SeededEntropy
+from klamm.log.partition.partition_log import PartitionLog
+from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.seams import SeededEntropy
 from tests.clock import FakeClock
 
 ID = b"\x11" * 16

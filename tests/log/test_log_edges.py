@@ -6,11 +6,11 @@ import pytest
 
 from klamm.kproto import records
 from klamm.kproto.errors import KafkaError
-from klamm.log import producer_state
-from klamm.log.disk import RealDisk
-from klamm.log.faulty_disk import FaultyDisk
-from klamm.log.io_thread import DeferredIo
-from klamm.log.producer_state import ProducerState, read_marker
+from klamm.log.disk.disk import RealDisk
+from klamm.log.disk.faulty_disk import FaultyDisk
+from klamm.log.producers import producer_state
+from klamm.log.producers.producer_state import ProducerState, read_marker
+from klamm.runtime.io_thread import DeferredIo
 from tests.log.test_truncation import fetched, offsets
 
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 import pytest
 
 from klamm.kproto import records
-from klamm.log.validation import COORDINATOR
+from klamm.log.partition.validation import COORDINATOR
 
 
 class Batch(NamedTuple):

@@ -11,8 +11,8 @@ import pytest
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.log.machine import Decision, Driver
-from klamm.log.timers import CancelTimer, SetTimer
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
+from klamm.runtime.timers import CancelTimer, SetTimer
 from tests.clock import FakeClock
 
 

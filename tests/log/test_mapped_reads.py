@@ -12,10 +12,10 @@ import pytest
 
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
-from klamm.log import future_log
-from klamm.log.disk import RealDisk, RealFile
+from klamm.log.dirs import future_log
+from klamm.log.disk.disk import RealDisk, RealFile
 from klamm.log.log_config import LogConfig
-from klamm.log.partition_log import PartitionLog
+from klamm.log.partition.partition_log import PartitionLog
 from klamm.metadata.log_replay import log_batches
 
 

@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 
 from klamm.kproto import records
-from klamm.log import segment_file
-from klamm.log.disk import RealDisk
-from klamm.log.io_thread import DeferredIo
-from klamm.log.open_segments import OpenSegments
-from klamm.log.partition_log import LARGE_WRITE_BYTES
-from klamm.log.segment import LogSegment
+from klamm.log.disk.disk import RealDisk
+from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
+from klamm.log.segment import segment_file
+from klamm.log.segment.open_segments import OpenSegments
+from klamm.log.segment.segment import LogSegment
+from klamm.runtime.io_thread import DeferredIo
 
 SEGMENTS = 120
 OPEN_MAX = 10

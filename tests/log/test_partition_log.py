@@ -14,10 +14,10 @@ from hypothesis import strategies as st
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import Record, build_batch
-from klamm.log.io_thread import DeferredIo
 from klamm.log.log_config import LogConfig
-from klamm.log.txn_index import AbortedTxn
-from klamm.log.validation import COORDINATOR
+from klamm.log.partition.validation import COORDINATOR
+from klamm.log.segment.txn_index import AbortedTxn
+from klamm.runtime.io_thread import DeferredIo
 
 
 def offsets(data: Any) -> list[tuple[int, int]]:

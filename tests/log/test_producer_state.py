@@ -6,8 +6,8 @@ import pytest
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.log.producer_entry import NO_TXN
-from klamm.log.producer_state import CompletedTxn, ProducerState
+from klamm.log.producers.producer_entry import NO_TXN
+from klamm.log.producers.producer_state import CompletedTxn, ProducerState
 
 MAX = 0x7FFFFFFF
 OOO, FENCED = errors.OUT_OF_ORDER_SEQUENCE_NUMBER, errors.INVALID_PRODUCER_EPOCH

@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 
 from klamm.kproto.records import CONTROL_ABORT, CONTROL_COMMIT, Record, build_batch, control_key
-from klamm.log import producer_replay, producer_snapshot, producer_state
-from klamm.log.io_thread import DeferredIo
-from klamm.log.producer_state import ProducerState
-from klamm.log.validation import COORDINATOR
+from klamm.log.partition.validation import COORDINATOR
+from klamm.log.producers import producer_replay, producer_snapshot, producer_state
+from klamm.log.producers.producer_state import ProducerState
+from klamm.runtime.io_thread import DeferredIo
 from tests.log.test_aborted_reads import end
 
 PRODUCERS = 4

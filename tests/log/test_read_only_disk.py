@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from klamm.log.disk import ReadOnlyDisk
+from klamm.log.disk.disk import ReadOnlyDisk
 
 
 def test_nothing_can_be_changed(tmp_path: Path) -> None:
@@ -43,7 +43,7 @@ def test_nothing_can_be_changed(tmp_path: Path) -> None:
 def test_a_lock_is_seen_and_left_alone(tmp_path: Path) -> None:
     path = str(tmp_path / ".lock")
     disk = ReadOnlyDisk()
-    code = "import sys; from klamm.log.disk import RealDisk; lock = RealDisk().lock(sys.argv[1]); print(1, flush=True)"
+    code = "import sys, klamm.log.disk.disk as d; lock = d.RealDisk().lock(sys.argv[1]); print(1, flush=True)"
     holder = subprocess.Popen(
         [
             sys.executable,

@@ -10,8 +10,8 @@ import pytest
 from klamm.kproto import compression, errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.varint import write_varint
-from klamm.log import record_checks, timestamps
-from klamm.log.record_checks import InvalidRecords
+from klamm.log.partition import record_checks, timestamps
+from klamm.log.partition.record_checks import InvalidRecords
 
 LONG_AGO = 1_600_000_000_000
 

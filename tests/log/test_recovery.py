@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import Record, build_batch
-from klamm.log import partition_metadata, timestamps
-from klamm.log.producer_snapshot import encode
+from klamm.log.partition import partition_metadata, timestamps
+from klamm.log.producers.producer_snapshot import encode
 from tests.log.conftest import Lab
 
 SMALL = {"internal.segment.bytes": 2000, "index.interval.bytes": 300}

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from klamm.log.io_thread import DeferredIo
 from klamm.log.log_config import LogConfig
+from klamm.runtime.io_thread import DeferredIo
 
 
 def test_index_settings_are_those_at_the_begin_of_a_segment(lab: Any) -> None:

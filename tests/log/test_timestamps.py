@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from klamm.kproto import records
 from klamm.kproto.records import Record, build_batch
-from klamm.log import timestamps
 from klamm.log.log_config import INT64_MAX
+from klamm.log.partition import timestamps
 from tests.log.conftest import Lab
 
 CONFIG = {

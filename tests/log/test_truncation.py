@@ -12,12 +12,13 @@ from typing import Any
 import pytest
 
 from klamm.kproto import records
-from klamm.log import checkpoint, leader_append, validation
-from klamm.log.disk import RealDisk
-from klamm.log.faulty_disk import FaultyDisk
-from klamm.log.io_thread import DeferredIo, LanesIo
+from klamm.log.dirs import checkpoint
+from klamm.log.dirs.log_dir import TooManyOpenFiles
+from klamm.log.disk.disk import RealDisk
+from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.log_config import LogConfig
-from klamm.log.log_dir import TooManyOpenFiles
+from klamm.log.partition import leader_append, validation
+from klamm.runtime.io_thread import DeferredIo, LanesIo
 
 ID = bytes(range(16))
 

@@ -9,10 +9,10 @@ import pytest
 
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
-from klamm.log.disk import RealDisk
-from klamm.log.faulty_disk import FaultyDisk
-from klamm.log.io_thread import DeferredIo
+from klamm.log.disk.disk import RealDisk
+from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.log_config import INT64_MAX
+from klamm.runtime.io_thread import DeferredIo
 
 HOUR = 3_600_000
 

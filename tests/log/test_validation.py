@@ -10,7 +10,7 @@ import pytest
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import Record, build_batch
-from klamm.log.validation import COORDINATOR, RAFT_LEADER, InvalidRecords
+from klamm.log.partition.validation import COORDINATOR, RAFT_LEADER, InvalidRecords
 
 
 def stored(log: Any) -> list[records.Batch]:

@@ -8,8 +8,8 @@ import pytest
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.log.producer_state import ProducerState
-from klamm.log.verification import Verification
+from klamm.log.producers.producer_state import ProducerState
+from klamm.log.producers.verification import Verification
 
 PRODUCER = 5
 

@@ -14,14 +14,13 @@ from typing import Any
 
 import pytest
 
-from klamm.channel import Channels
+from klamm.client.channel import Channels
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.schema import Message
-from klamm.log.io_thread import DeferredIo, InlineIo
-from klamm.log.log_dirs import LogDirs
-from klamm.log.memory_disk import MemoryDisk
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.controller.config_changes import EffectiveConfig
 from klamm.metadata.image.cluster import Endpoint
 from klamm.metadata.image.image import TOPIC_RESOURCE, MetadataDelta, MetadataImage
@@ -29,8 +28,9 @@ from klamm.metadata.node_metadata import MetadataNode
 from klamm.metadata.node_start import MetadataSettings
 from klamm.metadata.record_codec import decode_record
 from klamm.metadata.storage_format import FormatOptions, open_storage
-from klamm.reply import Reply
-from klamm.seams import SeededEntropy, TcpNetwork
+from klamm.runtime.io_thread import DeferredIo, InlineIo
+from klamm.runtime.reply import Reply
+from klamm.runtime.seams import SeededEntropy, TcpNetwork
 from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.network.controller_channel import ControllerChannel
 

@@ -19,9 +19,8 @@ from klamm.kproto.metadata_records import (
     PartitionChangeRecord,
     RegisterBrokerRecord,
 )
-from klamm.log.io_thread import DeferredIo
-from klamm.log.log_dir import TooManyOpenFiles
-from klamm.log.partition_log import PartitionLog
+from klamm.log.dirs.log_dir import TooManyOpenFiles
+from klamm.log.partition.partition_log import PartitionLog
 from klamm.metadata.features import SUPPORTED
 from klamm.metadata.image.image import EMPTY, MetadataDelta
 from klamm.metadata.node_start import MetadataSettings
@@ -29,6 +28,7 @@ from klamm.metadata.raft import election_state
 from klamm.metadata.raft.voters import Voter
 from klamm.metadata.snapshot_file import decode_snapshot, encode_snapshot
 from klamm.metadata.storage_format import FormatOptions, StorageError
+from klamm.runtime.io_thread import DeferredIo
 
 METADATA_DIR = "/data/__cluster_metadata-0"
 

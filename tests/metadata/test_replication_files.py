@@ -6,14 +6,14 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from klamm.kproto.records import Record, build_batch
-from klamm.log.io_thread import DeferredIo, InlineIo
-from klamm.log.log_dirs import LogDirs
-from klamm.log.memory_disk import MemoryDisk
-from klamm.log.validation import RAFT_LEADER
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk.memory_disk import MemoryDisk
+from klamm.log.partition.validation import RAFT_LEADER
 from klamm.metadata.metadata_log import metadata_log_config
 from klamm.metadata.raft.replica_events import Truncate
 from klamm.metadata.replication import MetadataReplication
-from klamm.seams import SeededEntropy
+from klamm.runtime.io_thread import DeferredIo, InlineIo
+from klamm.runtime.seams import SeededEntropy
 from tests.clock import FakeClock
 
 

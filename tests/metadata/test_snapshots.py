@@ -10,7 +10,7 @@ import pytest
 from klamm.kproto import metadata_records as m
 from klamm.kproto import records
 from klamm.kproto.schema import Message
-from klamm.log.log_reader import LogReader
+from klamm.log.partition.log_reader import LogReader
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.metadata.image.snapshot_records import image_records
 from klamm.metadata.node_start import MetadataSettings

@@ -7,12 +7,13 @@ from typing import Any
 import pytest
 
 from klamm.kproto.uuids import METADATA_TOPIC_ID
-from klamm.log import meta_properties, partition_metadata
-from klamm.log.io_thread import InlineIo
-from klamm.log.log_dirs import LogDirs
+from klamm.log.dirs import meta_properties
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.partition import partition_metadata
 from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
 from klamm.metadata.snapshot_file import decode_snapshot
 from klamm.metadata.storage_format import FormatOptions, StorageError, bootstrap_records, open_storage
+from klamm.runtime.io_thread import InlineIo
 
 HERE = (VoterEndpoint("CONTROLLER", "h", 1),)
 ELR = "eligible.leader.replicas.version"

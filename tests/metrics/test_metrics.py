@@ -24,12 +24,12 @@ from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
-from klamm.log.disk import RealDisk
+from klamm.log.disk.disk import RealDisk
 from klamm.metadata.features import SUPPORTED
 from klamm.metrics import process_metrics
 from klamm.metrics.page import Page
 from klamm.metrics.partition_metrics import PartitionMetrics
-from klamm.steps import Work
+from klamm.runtime.steps import Work
 from tests.loop_watchdog import LoopWatchdog
 from tests.served_node import ServedNode, served_node
 

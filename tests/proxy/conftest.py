@@ -16,7 +16,7 @@ from klamm.proxy.proxy import Proxy
 from klamm.proxy.show import Printer
 from klamm.proxy.trace import TraceWriter
 from klamm.proxy.watcher import Watchers
-from klamm.seams import SeededEntropy, SystemClock, TcpNetwork
+from klamm.runtime.seams import SeededEntropy, SystemClock, TcpNetwork
 from klamm.testing import Cluster
 
 

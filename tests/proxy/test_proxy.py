@@ -20,7 +20,7 @@ from klamm.kproto.message_summary import TopicNames
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.proxy.proxy import Proxy
 from klamm.proxy.show import Printer
-from klamm.seams import SystemClock, TcpNetwork, TlsClientNetwork
+from klamm.runtime.seams import SystemClock, TcpNetwork, TlsClientNetwork
 from klamm.testing.wire import WireClient
 from tests.proxy.conftest import Starting
 

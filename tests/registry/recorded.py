@@ -10,10 +10,10 @@ from typing import Any
 
 from klamm.http.message import Request, Response
 from klamm.kproto.records import batches, iter_records
-from klamm.log.io_thread import InlineIo
 from klamm.registry.api import V1, RegistryApi
 from klamm.registry.schema_store import SchemaStore
-from klamm.reply import Reply
+from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.reply import Reply
 from tests.clock import FakeClock
 from tests.coordinators.group_lab import FakePartition
 

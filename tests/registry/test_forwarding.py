@@ -11,7 +11,7 @@ from klamm.http.client import NotSentError
 from klamm.http.message import Request, Response
 from klamm.registry.api import error_response
 from klamm.registry.forwarding import HERE, RETRY_MS, WAIT_MS, Forwarding
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.config.addresses import Address
 from tests.clock import FakeClock
 

@@ -12,13 +12,13 @@ import pytest
 from klamm.http.message import Request, Response
 from klamm.kproto import errors
 from klamm.kproto.records import Record, build_batch
-from klamm.log.io_thread import DeferredIo
 from klamm.registry.api import RegistryApi
 from klamm.registry.parsed import SchemaParser
 from klamm.registry.schema_store import COMMIT_MS, WAIT_MS, SchemaStore
 from klamm.registry.state import RegistryState
 from klamm.registry.stored_schema import SchemaContent
-from klamm.reply import Reply
+from klamm.runtime.io_thread import DeferredIo
+from klamm.runtime.reply import Reply
 from tests.clock import FakeClock
 from tests.coordinators.group_lab import FakePartition
 from tests.counting import bytecodes

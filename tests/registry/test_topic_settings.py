@@ -16,7 +16,7 @@ from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConf
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
-from klamm.log.memory_disk import MemoryDisk
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node

@@ -13,10 +13,10 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.broker_heartbeat import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 from klamm.kproto.messages.broker_registration import BrokerRegistrationRequest, BrokerRegistrationResponse
 from klamm.kproto.schema import Message
-from klamm.log.memory_disk import MemoryDisk
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.image.image import EMPTY
-from klamm.reply import Reply
-from klamm.seams import SeededEntropy
+from klamm.runtime.reply import Reply
+from klamm.runtime.seams import SeededEntropy
 from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node

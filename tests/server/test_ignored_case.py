@@ -12,12 +12,12 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.delete_topics import DeleteTopicsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
-from klamm.log.io_thread import InlineIo
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.log_config import LogConfig
-from klamm.log.log_dirs import LogDirs
-from klamm.log.memory_disk import MemoryDisk
 from klamm.metadata.storage_format import StorageError
-from klamm.seams import SeededEntropy, StoppedClock
+from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.seams import SeededEntropy, StoppedClock
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
 from tests.served_node import ServedNode

@@ -9,8 +9,8 @@ import pytest
 
 from compat.waiting import eventually
 from klamm.kproto.uuids import UNASSIGNED_DIR
-from klamm.log.checkpoint import HIGH_WATERMARK
-from klamm.log.memory_disk import MemoryDisk
+from klamm.log.dirs.checkpoint import HIGH_WATERMARK
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.storage_format import StorageError
 from klamm.server.node import Node
 from tests.server.replication.test_log_dir_failure import append, create, in_directory, partition, start

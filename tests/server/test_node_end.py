@@ -10,7 +10,6 @@ from typing import Any
 
 import pytest
 
-from klamm import steps
 from klamm.cli.cluster_directories import free_ports
 from klamm.kproto import apis
 from klamm.kproto.errors import KafkaError
@@ -18,11 +17,12 @@ from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
-from klamm.log.memory_disk import MemoryDisk
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata import features
 from klamm.metadata.image.cluster import VersionRange
 from klamm.metadata.storage_format import StorageError
-from klamm.seams import Listening, SystemClock, TcpNetwork, Timer
+from klamm.runtime import steps
+from klamm.runtime.seams import Listening, SystemClock, TcpNetwork, Timer
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.formatting import format_directories
 from klamm.server.node import Node

@@ -7,7 +7,7 @@ import logging
 
 import pytest
 
-from klamm.log.memory_disk import MemoryDisk
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
 from klamm.server.start_watch import no_leader

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from klamm.log.memory_disk import MemoryDisk
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.storage_format import StorageError
 from tests.server.replication.test_log_dir_failure import create, start
 

@@ -12,11 +12,11 @@ from typing import Any, NamedTuple
 
 from klamm.kproto import records
 from klamm.kproto.records import Batch
-from klamm.log import timestamps
-from klamm.log.partition_log import PartitionLog
-from klamm.log.producer_replay import take_batch
-from klamm.log.producer_snapshot import encode
-from klamm.log.producer_state import ProducerState
+from klamm.log.partition import timestamps
+from klamm.log.partition.partition_log import PartitionLog
+from klamm.log.producers.producer_replay import take_batch
+from klamm.log.producers.producer_snapshot import encode
+from klamm.log.producers.producer_state import ProducerState
 
 EVERYTHING = 1 << 30
 

@@ -6,15 +6,15 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any
 
-from klamm.log import flushing, valid_part
-from klamm.log.epoch_checkpoint import LeaderEpochs
-from klamm.log.faulty_disk import FaultyDisk, FaultyFile
-from klamm.log.file_cut import FileCut
-from klamm.log.flushing import Flushing
-from klamm.log.io_thread import Completion
-from klamm.log.partition_log import PartitionLog
-from klamm.log.segment import LogSegment
-from klamm.log.truncation import Truncation
+from klamm.log.disk.faulty_disk import FaultyDisk, FaultyFile
+from klamm.log.partition import flushing, valid_part
+from klamm.log.partition.epoch_checkpoint import LeaderEpochs
+from klamm.log.partition.file_cut import FileCut
+from klamm.log.partition.flushing import Flushing
+from klamm.log.partition.partition_log import PartitionLog
+from klamm.log.partition.truncation import Truncation
+from klamm.log.segment.segment import LogSegment
+from klamm.runtime.io_thread import Completion
 
 
 @contextmanager

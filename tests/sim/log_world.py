@@ -15,15 +15,16 @@ from typing import Any
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import Record, build_batch
-from klamm.log import checkpoint, partition_log, validation
-from klamm.log.disk_faults import Fault, PowerCut
-from klamm.log.faulty_disk import FaultyDisk
-from klamm.log.io_thread import Completion, Done, InlineIo, IoThread, Work
+from klamm.log.dirs import checkpoint
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk.disk_faults import Fault, PowerCut
+from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.log_config import LogConfig
-from klamm.log.log_dirs import LogDirs
-from klamm.log.partition_log import PartitionLog
-from klamm.log.producer_entry import NO_TXN
-from klamm.seams import SeededEntropy
+from klamm.log.partition import partition_log, validation
+from klamm.log.partition.partition_log import PartitionLog
+from klamm.log.producers.producer_entry import NO_TXN
+from klamm.runtime.io_thread import Completion, Done, InlineIo, IoThread, Work
+from klamm.runtime.seams import SeededEntropy
 from tests.clock import FakeClock
 from tests.sim.log_ledger import Ledger
 

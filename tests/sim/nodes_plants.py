@@ -11,11 +11,13 @@ from typing import Any
 from unittest import mock
 
 from klamm.kproto.uuids import UNASSIGNED_DIR
-from klamm.log import following, log_dirs, validation
-from klamm.log.faulty_disk import FaultyDisk
-from klamm.log.log_dir import LogDir
+from klamm.log.dirs import log_dirs
+from klamm.log.dirs.log_dir import LogDir
+from klamm.log.disk.faulty_disk import FaultyDisk
+from klamm.log.partition import validation
 from klamm.metadata.image.partition import PartitionRegistration
 from klamm.metadata.raft import election_state
+from klamm.server.replication import following
 from klamm.server.replication.partition import Partition
 from tests.sim import log_plants, raft_plants
 

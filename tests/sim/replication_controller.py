@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from klamm.kproto import errors
 
 if TYPE_CHECKING:
-    from klamm.log.isr import IsrChange
+    from klamm.server.replication.isr import IsrChange
     from tests.sim.replication_world import SimBroker, World
 
 CONTROLLER = 0

@@ -10,10 +10,10 @@ from contextlib import contextmanager
 from typing import Any
 from unittest import mock
 
-from klamm.log import following
-from klamm.log.epoch_checkpoint import LeaderEpochs
-from klamm.log.following import Truncation
-from klamm.log.isr import Follower, IsrChange, Replication
+from klamm.log.partition.epoch_checkpoint import LeaderEpochs
+from klamm.server.replication import following
+from klamm.server.replication.following import Truncation
+from klamm.server.replication.isr import Follower, IsrChange, Replication
 from tests.sim.replication_controller import Controller
 from tests.sim.replication_world import SimBroker, SimLog
 

@@ -1,4 +1,4 @@
-"""Brokers, a controller and a network as values, around the rules of `klamm/log/isr.py` and `following.py`.
+"""Brokers, a controller and a network as values, around the rules of `replication/isr.py` and `following.py`.
 
 One partition. Time is a heap of events, and a seed determines all random choices. A crash loses records that were not
 synced; messages are delayed, lost, repeated and reordered. The checker examines every new high watermark, election and
@@ -13,10 +13,10 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from klamm.kproto import errors
-from klamm.log import following
-from klamm.log.epoch_checkpoint import LeaderEpochs
-from klamm.log.following import Following, State
-from klamm.log.isr import IsrChange, Replication
+from klamm.log.partition.epoch_checkpoint import LeaderEpochs
+from klamm.server.replication import following
+from klamm.server.replication.following import Following, State
+from klamm.server.replication.isr import IsrChange, Replication
 from tests.sim.replication_checks import Checker
 from tests.sim.replication_controller import CONTROLLER, Controller, Metadata
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from klamm.channel import Channel, Channels
+from klamm.client.channel import Channel, Channels
 from klamm.coordinators.runtime.partitioner import partition_for
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.schema import Message
-from klamm.seams import SeededEntropy
+from klamm.runtime.seams import SeededEntropy
 from tests.sim.sim_history import History, Key
 from tests.sim.sim_loop import Owner, SimClock
 

@@ -10,10 +10,10 @@ from collections.abc import Callable, Hashable, Iterator
 from contextlib import ExitStack, contextmanager
 from unittest import mock
 
-from klamm.log import partition_log
-from klamm.log.faulty_disk import FaultyDisk
-from klamm.log.io_thread import Done, InlineIo, Work
+from klamm.log.disk.faulty_disk import FaultyDisk
+from klamm.log.partition import partition_log
 from klamm.metadata.raft import election_state
+from klamm.runtime.io_thread import Done, InlineIo, Work
 from klamm.server.network import connection, dispatch, listener
 from tests.sim.sim_loop import Owner, SimLoop
 
@@ -49,7 +49,7 @@ class SimDisk(FaultyDisk):
 
 
 class SimIo:
-    """`klamm.log.io_thread.IoThread` in virtual time. Its jobs are its owner's: they die and stand still with it."""
+    """`IoThread` in virtual time. Its jobs are its owner's: they die and stand still with it."""
 
     def __init__(self, loop: SimLoop, owner: Owner, delay_ms: Callable[[], float]) -> None:
         self._loop, self._owner, self._delay_ms = loop, owner, delay_ms

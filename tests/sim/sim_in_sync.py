@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from unittest import mock
 
 from klamm.kproto.records import batches, iter_records
-from klamm.log.partition_log import PartitionLog
+from klamm.log.partition.partition_log import PartitionLog
 from klamm.server.replication.partition import Partition
 
 if TYPE_CHECKING:

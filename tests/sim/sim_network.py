@@ -1,7 +1,7 @@
 """TCP between simulated hosts, with delays, small pieces, interrupted links, refusals and resets that depend on a seed.
 
 As in TCP, the bytes of a connection keep their order, and none is lost while both ends are alive: bytes for an
-interrupted link are sent again later. `SimNetwork.of(host)` is the `klamm.seams.Network` of the process on that host.
+interrupted link are sent again later. `SimNetwork.of(host)` is the `Network` of the process on that host.
 """
 
 from __future__ import annotations
@@ -347,7 +347,7 @@ class _Listening:
 
 
 class HostNetwork:
-    """`klamm.seams.Network` for the process on one host."""
+    """`klamm.runtime.seams.Network` for the process on one host."""
 
     def __init__(self, network: SimNetwork, host: Host) -> None:
         self._network, self._host = network, host

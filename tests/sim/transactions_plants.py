@@ -13,8 +13,8 @@ from klamm.coordinators.groups.offsets.offset_table import OffsetTable
 from klamm.coordinators.shares.share_state import ShareState
 from klamm.coordinators.transactions import markers, transitions
 from klamm.coordinators.transactions.transaction_shard import TransactionShard
-from klamm.log.producer_state import ProducerState
-from klamm.log.txn_index import TxnIndex
+from klamm.log.producers.producer_state import ProducerState
+from klamm.log.segment.txn_index import TxnIndex
 from klamm.registry.schemas_log import SchemasLog
 
 Planting = Callable[[], AbstractContextManager[object]]

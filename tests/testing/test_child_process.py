@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from compat.waiting import wait_until
-from klamm.log.disk import ReadOnlyDisk
+from klamm.log.disk.disk import ReadOnlyDisk
 from klamm.testing import Cluster, ClusterError
 
 

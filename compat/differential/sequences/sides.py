@@ -15,11 +15,11 @@ from typing import Any, Final
 from compat.differential.run import fit
 from compat.targets import KafkaTarget, KlammTarget, ProcessTarget, log4j_settings
 from compat.waiting import wait_until
+from klamm.client.wire_client import WireClient
 from klamm.coordinators.groups.assignors.java_order import topic_order
 from klamm.kproto.catalog import message_class
 from klamm.kproto.schema import Struct
 from klamm.proxy.normal import Json
-from klamm.wire_client import WireClient
 
 LONG_MS: Final = 600_000
 """A timeout that no sequence reaches."""

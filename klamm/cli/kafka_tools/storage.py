@@ -12,7 +12,7 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NoReturn
 
-from klamm.log.meta_properties import FILE, MetaProperties, read
+from klamm.log.dirs.meta_properties import FILE, MetaProperties, read
 
 if TYPE_CHECKING:
     from klamm.server.config.broker_config import BrokerConfig
@@ -53,12 +53,12 @@ def run(name: str, arguments: Sequence[str]) -> int:
     args = _parser(name).parse_args(arguments)
     if args.command == "random-uuid":
         from klamm.kproto.uuids import uuid_text
-        from klamm.seams import SystemEntropy
+        from klamm.runtime.seams import SystemEntropy
 
         print(uuid_text(SystemEntropy().uuid()))
         return 0
-    from klamm.log.log_dir import LogDirError
-    from klamm.log.meta_properties import InvalidMetaProperties
+    from klamm.log.dirs.log_dir import LogDirError
+    from klamm.log.dirs.meta_properties import InvalidMetaProperties
     from klamm.metadata.storage_format import StorageError
     from klamm.server.config.values import ConfigError
 
@@ -77,7 +77,7 @@ def _format(args: argparse.Namespace) -> int:
     from klamm.cli.start import load_config
     from klamm.metadata.features import METADATA_VERSION, METADATA_VERSION_LATEST, level_name, metadata_version_of
     from klamm.metadata.scram_arguments import parse_credential
-    from klamm.seams import SystemEntropy
+    from klamm.runtime.seams import SystemEntropy
 
     config = load_config(args, os.environ)
     if config.quorum_voters and (args.standalone or args.initial_controllers):
@@ -137,6 +137,6 @@ def _info(args: argparse.Namespace) -> int:
 
 def _formatted(config: BrokerConfig) -> dict[str, MetaProperties | None]:
     """Log directory -> its properties, None if it is not formatted."""
-    from klamm.log.disk import RealDisk
+    from klamm.log.disk.disk import RealDisk
 
     return {path: read(RealDisk(), os.path.join(path, FILE)) for path in config.log_dirs}

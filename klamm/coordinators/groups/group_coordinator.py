@@ -58,13 +58,13 @@ from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommi
 from klamm.kproto.messages.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
 from klamm.kproto.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
 from klamm.kproto.messages.sync_group import SyncGroupRequest, SyncGroupResponse
+from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
 from klamm.metadata.features import GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
-from klamm.reply import Reply, gather, mapped
-from klamm.request import RequestContext
-from klamm.seams import Clock, Entropy
-from klamm.steps import Steps, Work, do_at_once, in_parts, waited
+from klamm.runtime.reply import Reply, gather, mapped
+from klamm.runtime.seams import Clock, Entropy
+from klamm.runtime.steps import Steps, Work, do_at_once, in_parts, waited
 
 R = TypeVar("R")
 

@@ -54,12 +54,12 @@ from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from klamm.kproto.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from klamm.kproto.messages.sync_group import SyncGroupRequest, SyncGroupResponse
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import ZERO_UUID, Message
 from klamm.kproto.share_group_records import ShareGroupMetadataKey
 from klamm.log.machine import Decision
-from klamm.request import RequestContext
-from klamm.seams import Clock, Entropy
-from klamm.steps import in_parts
+from klamm.runtime.seams import Clock, Entropy
+from klamm.runtime.steps import in_parts
 
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.shard import Command

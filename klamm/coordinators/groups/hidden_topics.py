@@ -7,7 +7,7 @@ from typing import TypeAlias
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
 
 HiddenTopics: TypeAlias = Callable[[RequestContext, Collection[str]], Collection[str]]
 """The topics among those given that a client may not see."""

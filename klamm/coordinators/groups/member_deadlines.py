@@ -10,7 +10,7 @@ from klamm.coordinators.groups.member_checks import EpochMember
 from klamm.coordinators.runtime.changes import Changes
 from klamm.coordinators.runtime.coordinator_record import Entry
 from klamm.log.machine import Decision
-from klamm.log.timers import KeyedCommand
+from klamm.runtime.timers import KeyedCommand
 
 RETRY_MS: Final = 500
 

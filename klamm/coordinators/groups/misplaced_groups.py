@@ -18,7 +18,7 @@ from klamm.coordinators.runtime.coordinator_record import Entry
 from klamm.kproto import errors
 from klamm.kproto.group_records import OffsetCommitValue
 from klamm.log.machine import Decision
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from klamm.coordinators.groups.group_shard import GroupShard

@@ -7,8 +7,8 @@ from typing import Any, TypeVar
 
 from klamm.coordinators.runtime.coordinator_record import Entry
 from klamm.log.machine import Decision
-from klamm.log.timers import CancelTimer, Command, KeyedCommand, SetTimer
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
+from klamm.runtime.timers import CancelTimer, Command, KeyedCommand, SetTimer
 
 R = TypeVar("R")
 

@@ -21,10 +21,10 @@ from klamm.coordinators.runtime.portions import write_in_portions
 from klamm.coordinators.runtime.shard import Shard, ShardSettings
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.log.in_turns import InTurns
 from klamm.log.machine import Decision, Driver
-from klamm.reply import Reply
-from klamm.seams import Clock, Timer
+from klamm.runtime.in_turns import InTurns
+from klamm.runtime.reply import Reply
+from klamm.runtime.seams import Clock, Timer
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataDelta, MetadataImage

@@ -34,11 +34,11 @@ from klamm.coordinators.transactions.transaction_shard import NO_TIMEOUT_MS, Sha
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.list_transactions import ListTransactionsRequest, ListTransactionsResponse
-from klamm.log.in_turns import InTurns
 from klamm.metadata.features import TRANSACTION_VERSION
-from klamm.reply import Reply, mapped
-from klamm.seams import Clock, Timer
-from klamm.steps import Work, in_parts
+from klamm.runtime.in_turns import InTurns
+from klamm.runtime.reply import Reply, mapped
+from klamm.runtime.seams import Clock, Timer
+from klamm.runtime.steps import Work, in_parts
 
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition

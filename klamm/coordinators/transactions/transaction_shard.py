@@ -24,13 +24,13 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.transaction_records import TransactionLogKey
 from klamm.log.machine import Decision
-from klamm.steps import in_parts
+from klamm.runtime.steps import in_parts
 
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition
     from klamm.coordinators.runtime.shard import Command
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
-    from klamm.seams import Clock
+    from klamm.runtime.seams import Clock
 
 log = logging.getLogger(__name__)
 

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from klamm.log.cleaner.metrics import CleaningStats
     from klamm.log.cleaner.offset_map import OffsetMap
     from klamm.log.cleaner.txns import CleanedTransactions
-    from klamm.log.segment_file import BatchHeader
+    from klamm.log.segment.segment_file import BatchHeader
 
 _PREFIX: Final = struct.Struct(">qiibI")
 _CHECKED: Final = struct.Struct(">hiqqqhii")

@@ -11,11 +11,11 @@ from klamm.log.cleaner.plan import Dirtiness, dirtiness, is_due
 from klamm.log.log_config import INT64_MAX
 
 if TYPE_CHECKING:
-    from klamm.log.checkpoint import TopicPartition
     from klamm.log.cleaner.clean_offsets import CleanOffsets
     from klamm.log.cleaner.metrics import CleanerMetrics
-    from klamm.log.log_dirs import LogDirs
-    from klamm.log.partition_log import PartitionLog
+    from klamm.log.dirs.checkpoint import TopicPartition
+    from klamm.log.dirs.log_dirs import LogDirs
+    from klamm.log.partition.partition_log import PartitionLog
 
 _logger = logging.getLogger(__name__)
 

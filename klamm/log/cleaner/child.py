@@ -21,9 +21,9 @@ from klamm.log.cleaner.metrics import CleaningStats
 from klamm.log.cleaner.offset_map import OffsetMap
 from klamm.log.cleaner.plan import CleanerSettings, CleaningPlan
 from klamm.log.cleaner.throttle import Throttle
-from klamm.log.disk import RealDisk
-from klamm.log.swap import remove_cleaned
-from klamm.seams import StoppedClock
+from klamm.log.disk.disk import RealDisk
+from klamm.log.partition.swap import remove_cleaned
+from klamm.runtime.seams import StoppedClock
 
 _POLL_S: Final = 0.05
 _ROOT: Final = str(PurePath(__file__).parent.parent.parent)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from klamm.log import checkpoint
+from klamm.log.dirs import checkpoint
 
 if TYPE_CHECKING:
-    from klamm.log.checkpoint import TopicPartition
-    from klamm.log.log_dir import LogDir
-    from klamm.log.log_dirs import LogDirs
+    from klamm.log.dirs.checkpoint import TopicPartition
+    from klamm.log.dirs.log_dir import LogDir
+    from klamm.log.dirs.log_dirs import LogDirs
 
 
 class CleanOffsets(dict["TopicPartition", int]):

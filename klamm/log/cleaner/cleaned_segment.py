@@ -10,15 +10,21 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.records import NO_TIMESTAMP
-from klamm.log.offset_index import OffsetIndex
-from klamm.log.segment_names import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, file_stem
-from klamm.log.swap import CLEANED_SUFFIX
-from klamm.log.time_index import TimeIndex
-from klamm.log.txn_index import encode
+from klamm.log.partition.swap import CLEANED_SUFFIX
+from klamm.log.segment.offset_index import OffsetIndex
+from klamm.log.segment.segment_names import (
+    LOG_SUFFIX,
+    OFFSET_INDEX_SUFFIX,
+    TIME_INDEX_SUFFIX,
+    TXN_INDEX_SUFFIX,
+    file_stem,
+)
+from klamm.log.segment.time_index import TimeIndex
+from klamm.log.segment.txn_index import encode
 
 if TYPE_CHECKING:
-    from klamm.log.disk import Disk
-    from klamm.log.txn_index import AbortedTxn
+    from klamm.log.disk.disk import Disk
+    from klamm.log.segment.txn_index import AbortedTxn
 
 SIZE_BYTES_MAX: Final = (1 << 31) - 1
 _WRITE_BYTES: Final = 1 << 20

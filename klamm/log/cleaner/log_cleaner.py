@@ -14,7 +14,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.errors import KafkaError
-from klamm.log import checkpoint, swap
 from klamm.log.cleaner import metrics as cleaner_metrics
 from klamm.log.cleaner.candidates import Candidates
 from klamm.log.cleaner.clean_offsets import CleanOffsets
@@ -23,17 +22,19 @@ from klamm.log.cleaner.metrics import CleanerMetrics
 from klamm.log.cleaner.plan import CleanerSettings, Dirtiness, planning
 from klamm.log.cleaner.throttle import Throttle
 from klamm.log.cleaner.worker import Cleaning, CleaningAborted, Worker
-from klamm.log.io_thread import InlineIo
+from klamm.log.dirs import checkpoint
 from klamm.log.log_config import INT64_MAX
+from klamm.log.partition import swap
+from klamm.runtime.io_thread import InlineIo
 
 if TYPE_CHECKING:
-    from klamm.log.checkpoint import TopicPartition
     from klamm.log.cleaner.child import CleanerChild
     from klamm.log.cleaner.plan import CleaningPlan
-    from klamm.log.io_thread import IoThread
-    from klamm.log.log_dir import LogDir
-    from klamm.log.log_dirs import LogDirs
-    from klamm.log.partition_log import PartitionLog
+    from klamm.log.dirs.checkpoint import TopicPartition
+    from klamm.log.dirs.log_dir import LogDir
+    from klamm.log.dirs.log_dirs import LogDirs
+    from klamm.log.partition.partition_log import PartitionLog
+    from klamm.runtime.io_thread import IoThread
 
 _logger = logging.getLogger(__name__)
 

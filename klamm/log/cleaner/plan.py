@@ -14,8 +14,8 @@ from klamm.log.cleaner.batch_cleaner import LastRecord
 from klamm.log.log_config import INT64_MAX
 
 if TYPE_CHECKING:
-    from klamm.log.partition_log import PartitionLog
-    from klamm.log.txn_index import AbortedTxn
+    from klamm.log.partition.partition_log import PartitionLog
+    from klamm.log.segment.txn_index import AbortedTxn
 
 _INT32_MAX: Final = (1 << 31) - 1
 SEGMENTS_PER_GROUP: Final = 32

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from klamm.log.txn_index import AbortedTxn
+    from klamm.log.segment.txn_index import AbortedTxn
 
 
 class CleanedTransactions:

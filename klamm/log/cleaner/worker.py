@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING
 from klamm.log.cleaner.offset_map import OffsetMap
 
 if TYPE_CHECKING:
-    from klamm.log.checkpoint import TopicPartition
     from klamm.log.cleaner.child import ChildPass, CleanerChild
     from klamm.log.cleaner.cleaning import CleanedGroup, Pass
     from klamm.log.cleaner.plan import CleanerSettings, Dirtiness
-    from klamm.log.io_thread import IoThread
-    from klamm.log.partition_log import PartitionLog
-    from klamm.log.segment import LogSegment
-    from klamm.seams import Timer
+    from klamm.log.dirs.checkpoint import TopicPartition
+    from klamm.log.partition.partition_log import PartitionLog
+    from klamm.log.segment.segment import LogSegment
+    from klamm.runtime.io_thread import IoThread
+    from klamm.runtime.seams import Timer
 
 
 class CleaningAborted(Exception):

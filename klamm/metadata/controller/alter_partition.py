@@ -18,7 +18,7 @@ from klamm.metadata.image.cluster import BrokerRegistration
 from klamm.metadata.image.image import MetadataImage
 from klamm.metadata.image.partition import NO_LEADER_CHANGE, RECOVERED, RECOVERING, PartitionRegistration
 from klamm.metadata.image.topics import TopicImage
-from klamm.steps import Pace, Work
+from klamm.runtime.steps import Pace, Work
 
 _PARTITIONS_PER_STEP = 16
 RequestedPartition = AlterPartitionRequest.TopicData.PartitionData

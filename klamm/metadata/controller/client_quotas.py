@@ -20,7 +20,7 @@ from klamm.log.machine import Decision
 from klamm.metadata.controller.hash_order import in_hash_order
 from klamm.metadata.image.client_quotas import CLIENT_ID, ENTITY_TYPES, IP, USER
 from klamm.metadata.image.image import MetadataImage
-from klamm.steps import Work
+from klamm.runtime.steps import Work
 
 Entity = dict[str, str | None]
 """Entity type -> name; None is the default entity of that type."""

@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from klamm.kproto.metadata_records import AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord
 from klamm.kproto.schema import Message
 from klamm.log.machine import Decision, Driver
-from klamm.log.timers import SetTimer, bound
-from klamm.reply import Reply
-from klamm.steps import Steps, Work, in_parts
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Steps, Work, in_parts
+from klamm.runtime.timers import SetTimer, bound
 
 if TYPE_CHECKING:
-    from klamm.seams import Clock
+    from klamm.runtime.seams import Clock
 
 R = TypeVar("R")
 Command = Callable[[], Decision[R, Message] | Work[Decision[R, Message]]]

@@ -40,7 +40,7 @@ from klamm.metadata.image.image import (
     ConfigResource,
     MetadataImage,
 )
-from klamm.steps import Work, in_parts
+from klamm.runtime.steps import Work, in_parts
 
 _RESOURCES_PER_STEP = 4
 _CHANGES_PER_STEP = 16

@@ -11,8 +11,8 @@ from klamm.kproto.schema import ZERO_UUID, Message
 from klamm.log.machine import Decision
 from klamm.metadata.controller.topics import TopicControl
 from klamm.metadata.image.topics import TopicsImage
-from klamm.reply import Reply
-from klamm.steps import Work, in_parts
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Work, in_parts
 
 _NAMES_PER_STEP = 1024
 _TOPICS_PER_STEP = 64

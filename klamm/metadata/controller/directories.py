@@ -15,7 +15,7 @@ from klamm.log.machine import Decision
 from klamm.metadata.controller.leadership import Leadership
 from klamm.metadata.image.cluster import BrokerRegistration
 from klamm.metadata.image.image import MetadataImage
-from klamm.steps import Work
+from klamm.runtime.steps import Work
 
 _ASSIGNMENTS_PER_STEP = 16
 RequestedDirectory = AssignReplicasToDirsRequest.DirectoryData

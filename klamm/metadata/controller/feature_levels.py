@@ -21,7 +21,7 @@ from klamm.metadata.controller.leadership import MIN_INSYNC_REPLICAS
 from klamm.metadata.features import ELR_VERSION, KRAFT_VERSION, METADATA_VERSION
 from klamm.metadata.image.cluster import VersionRange
 from klamm.metadata.image.image import BROKER_RESOURCE, MetadataImage
-from klamm.steps import Work, in_parts
+from klamm.runtime.steps import Work, in_parts
 
 _UPDATES_PER_STEP = 256
 UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE = 1, 2, 3

@@ -28,7 +28,7 @@ from klamm.metadata.controller.reassignment import is_reassigning, reassign, rep
 from klamm.metadata.image.image import MetadataImage
 from klamm.metadata.image.partition import PartitionRegistration
 from klamm.metadata.image.topics import TopicImage
-from klamm.steps import Work, in_parts
+from klamm.runtime.steps import Work, in_parts
 
 _PARTITIONS_PER_STEP = 16
 _NUMBERS_PER_STEP = 1024

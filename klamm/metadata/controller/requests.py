@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from klamm.kproto import apis, errors
 from klamm.kproto.schema import Message
 from klamm.log.machine import Decision
-from klamm.steps import Work
+from klamm.runtime.steps import Work
 
 if TYPE_CHECKING:
     from klamm.metadata.controller.controller import Controller

@@ -16,7 +16,7 @@ from klamm.kproto.schema import Message
 from klamm.log.machine import Decision
 from klamm.metadata.image.image import MetadataImage
 from klamm.metadata.scram_keys import HASHES, ITERATIONS_MAX, ITERATIONS_MIN, keys_of
-from klamm.steps import Pace, Work
+from klamm.runtime.steps import Pace, Work
 
 _USERS_PER_STEP: Final = 64
 

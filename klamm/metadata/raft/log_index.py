@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
-from klamm.log.epoch_checkpoint import LeaderEpochs
+from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 
 
 class OffsetAndEpoch(NamedTuple):

@@ -13,7 +13,7 @@ from typing import Final
 
 from klamm.coordinators.groups.consumer.pattern_classes import PatternError
 from klamm.coordinators.groups.consumer.topic_pattern import TopicPattern, compile_pattern
-from klamm.steps import do_at_once
+from klamm.runtime.steps import do_at_once
 
 _REPEATED_GROUP: Final = re.compile(r"\)[*+{]")
 _SIZE_MAX: Final = 4000

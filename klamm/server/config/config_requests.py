@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from klamm.channel import response_class
+from klamm.client.channel import response_class
 from klamm.metadata.image.image import BROKER_RESOURCE
+from klamm.runtime.steps import Pace, Work
 from klamm.server.config.config_rules import KINDS
 from klamm.server.config.no_effect import warn_of_change
 from klamm.server.network.forwarding import forward
-from klamm.steps import Pace, Work
 
 if TYPE_CHECKING:
-    from klamm.request import RequestContext
+    from klamm.kproto.request import RequestContext
     from klamm.server.broker import Broker
 
 

@@ -178,7 +178,7 @@ def with_file_contents(environ: Mapping[str, str]) -> dict[str, str]:
 
 def file_content(variable: str, path: str) -> str:
     """The text of the file that a variable names, without its last line end. Raises ConfigError."""
-    from klamm.log.disk import RealDisk
+    from klamm.log.disk.disk import RealDisk
 
     try:
         return decode(RealDisk().read(path)).rstrip("\r\n")

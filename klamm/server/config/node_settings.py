@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
+from klamm.kproto.request import LOOPBACK
 from klamm.metadata.controller.delegation_tokens import TokenSettings
 from klamm.metadata.controller.elections import ElectionSettings
 from klamm.metadata.controller.topics import TopicDefaults
@@ -13,7 +14,6 @@ from klamm.metadata.node_start import MetadataSettings
 from klamm.metadata.raft.events import RaftSettings
 from klamm.metadata.raft.voters import Voter, VoterEndpoint
 from klamm.metadata.snapshots import SnapshotSettings
-from klamm.request import LOOPBACK
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listeners import SECURITY_PROTOCOLS
 

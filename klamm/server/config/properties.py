@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from klamm.text_files import EncodingError, decode_text
+from klamm.system.text_files import EncodingError, decode_text
 
 _BLANK: Final = " \t\f"
 _SEPARATOR: Final = re.compile(r"(?:[^\\=: \t\f]|\\.)*", re.DOTALL)

@@ -12,9 +12,9 @@ from klamm.server.replication.current_leader import address_of, current_leader
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from klamm.log.partition_log import PartitionLog
+    from klamm.kproto.request import RequestContext
+    from klamm.log.partition.partition_log import PartitionLog
     from klamm.metadata.image.image import MetadataImage
-    from klamm.request import RequestContext
     from klamm.server.fetching.fetch_sessions import Want
 
 Topic = FetchResponse.FetchableTopicResponse

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.fetch import FetchRequest
-from klamm.seams import Entropy
-from klamm.steps import Work, in_parts
+from klamm.runtime.seams import Entropy
+from klamm.runtime.steps import Work, in_parts
 
 if TYPE_CHECKING:
     from klamm.server.replication.replica import Replica

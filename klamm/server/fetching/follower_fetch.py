@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.fetching.fetch_responses import Data, diverging_epoch, fetch_response, missing, unreadable
 from klamm.server.fetching.follower_sessions import FollowerSession, FollowerWant
 
 if TYPE_CHECKING:
     from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
+    from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
-    from klamm.log.partition_log import PartitionLog
-    from klamm.request import RequestContext
+    from klamm.log.partition.partition_log import PartitionLog
     from klamm.server.broker import Broker
     from klamm.server.fetching.fetch_sessions import Key, Want
     from klamm.server.replication.partition import Partition

@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final, Protocol
 
 from klamm.kproto import errors
-from klamm.reply import Reply
-from klamm.steps import Work, in_parts
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Work, in_parts
 
 if TYPE_CHECKING:
     from klamm.kproto.messages.fetch import FetchRequest, FetchResponse

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
-    from klamm.log.segment import LogSegment
-    from klamm.seams import Clock
+    from klamm.log.segment.segment import LogSegment
+    from klamm.runtime.seams import Clock
     from klamm.server.fetching.fetch_sessions import Want
     from klamm.server.replication.replica import Replica
 

@@ -12,8 +12,8 @@ from klamm.coordinators.transactions.transaction import ProducerEpoch
 from klamm.coordinators.transactions.transaction_coordinator import Codes
 from klamm.kproto import errors
 from klamm.kproto.messages.add_offsets_to_txn import AddOffsetsToTxnRequest, AddOffsetsToTxnResponse
-from klamm.reply import Reply, mapped
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply, mapped
 from klamm.server.broker import Broker
 
 _FENCED_SINCE: Final = 2

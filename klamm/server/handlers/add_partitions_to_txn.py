@@ -18,10 +18,10 @@ from klamm.kproto.messages.add_partitions_to_txn import (
     AddPartitionsToTxnTopic,
     AddPartitionsToTxnTopicResult,
 )
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker
-from klamm.steps import Pace, Work
 
 if TYPE_CHECKING:
     from klamm.coordinators.transactions.transaction_coordinator import Codes

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest, AlterClientQuotasResponse
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker
 from klamm.server.config.definitions import CLIENT_QUOTA
 from klamm.server.config.no_effect import warn_of_change
 from klamm.server.network.portions import completed
-from klamm.steps import Pace, Work
 
 
 def handle(

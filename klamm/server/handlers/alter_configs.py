@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse
+from klamm.kproto.request import RequestContext
 from klamm.metadata.controller.config_changes import SET, Alteration
 from klamm.metadata.image.image import BROKER_RESOURCE
-from klamm.request import RequestContext
+from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker
 from klamm.server.config.broker_changes import check_replacement
 from klamm.server.config.config_requests import complete
-from klamm.steps import Pace, Work
 
 Result = AlterConfigsResponse.AlterConfigsResourceResponse
 

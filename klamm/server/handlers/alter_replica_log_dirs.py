@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from klamm.kproto import errors
 from klamm.kproto.messages.alter_replica_log_dirs import AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker
-from klamm.steps import Pace, Work
 
 Result = AlterReplicaLogDirsResponse.AlterReplicaLogDirTopicResult
 

@@ -8,9 +8,9 @@ from klamm.kproto.messages.alter_share_group_offsets import (
     AlterShareGroupOffsetsRequest,
     AlterShareGroupOffsetsResponse,
 )
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
-from klamm.steps import Work
 
 
 def handle(

@@ -18,8 +18,8 @@ from klamm.kproto import apis, errors
 from klamm.kproto.apis import Api
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from klamm.kproto.request import RequestContext
 from klamm.metadata.features import KRAFT_VERSION, SUPPORTED
-from klamm.request import RequestContext
 from klamm.server.broker import Broker
 from klamm.server.network.api_table import served_apis
 

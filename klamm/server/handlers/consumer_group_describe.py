@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from klamm.coordinators.groups.consumer.consumer_description import description_error
 from klamm.kproto.messages.consumer_group_describe import ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse
-from klamm.reply import Reply, mapped
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply, mapped
 from klamm.server.broker import Broker
 from klamm.server.described_groups import describe
 

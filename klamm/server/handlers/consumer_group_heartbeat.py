@@ -8,8 +8,8 @@ from klamm.kproto.messages.consumer_group_heartbeat import (
     ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse,
 )
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply
 from klamm.server.broker import Broker
 
 

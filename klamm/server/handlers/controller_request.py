@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.runtime.reply import Reply
 from klamm.server.broker import Broker
 
 

@@ -7,10 +7,10 @@ from typing import Final, Protocol
 from klamm.kproto import errors
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.messages.create_acls import CreateAclsRequest, CreateAclsResponse
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
 from klamm.metadata.image.acls import UNKNOWN
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.runtime.reply import Reply
 from klamm.server.broker import Broker
 from klamm.server.security.permissions import authorizer_of
 

@@ -7,13 +7,13 @@ from typing import Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_delegation_token import CreateDelegationTokenRequest, CreateDelegationTokenResponse
+from klamm.kproto.request import ANONYMOUS, RequestContext
 from klamm.metadata.controller.delegation_tokens import hmac_of
-from klamm.reply import Reply
-from klamm.request import ANONYMOUS, RequestContext
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
 from klamm.server.security.permissions import Operation, Resource, ResourceType, log_denial
 from klamm.server.security.token_requests import NO_TIME, is_allowed, may_use_tokens, split_principal
-from klamm.steps import Work
 
 _USER: Final = "User"
 _REQUESTERS_SINCE: Final = 3

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from klamm.kproto import errors
 from klamm.kproto.messages.delete_acls import DeleteAclsRequest, DeleteAclsResponse
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.runtime.reply import Reply
 from klamm.server.broker import Broker
 from klamm.server.handlers.create_acls import NO_AUTHORIZER, check_elements
 from klamm.server.security.permissions import authorizer_of

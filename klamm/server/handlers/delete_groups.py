@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from klamm.coordinators.groups.group_listing import DeletedGroup
 from klamm.kproto.messages.delete_groups import DeleteGroupsRequest, DeleteGroupsResponse
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.steps import Work, waited
 from klamm.server.broker import Broker
-from klamm.steps import Work, waited
 
 
 def handle(broker: Broker, context: RequestContext, request: DeleteGroupsRequest) -> Work[DeleteGroupsResponse]:

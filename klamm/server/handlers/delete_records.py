@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker
 from klamm.server.replication.partition import Partition
 from klamm.server.topic_listing import INTERNAL_TOPICS
-from klamm.steps import Pace, Work
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
-    from klamm.seams import Clock
+    from klamm.runtime.seams import Clock
 
 Topic = DeleteRecordsResponse.DeleteRecordsTopicResult
 Result = Topic.DeleteRecordsPartitionResult

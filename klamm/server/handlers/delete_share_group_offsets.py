@@ -8,9 +8,9 @@ from klamm.kproto.messages.delete_share_group_offsets import (
     DeleteShareGroupOffsetsRequest,
     DeleteShareGroupOffsetsResponse,
 )
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
-from klamm.steps import Work
 
 
 def handle(

@@ -5,8 +5,8 @@ from __future__ import annotations
 from klamm.coordinators.shares.share_coordinator import Refusal
 from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.kproto.messages.delete_share_group_state import DeleteShareGroupStateRequest, DeleteShareGroupStateResponse
-from klamm.reply import Reply, mapped
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply, mapped
 from klamm.server.broker import Broker
 from klamm.server.shares.state_requests import error_fields, for_each_partition
 

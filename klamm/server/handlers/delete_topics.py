@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from klamm.kproto import errors
 from klamm.kproto.messages.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import ZERO
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.runtime.reply import Reply
 from klamm.server.broker import Broker
 
 

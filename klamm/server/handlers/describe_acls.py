@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from klamm.kproto import errors
 from klamm.kproto.messages.describe_acls import DescribeAclsRequest, DescribeAclsResponse
+from klamm.kproto.request import RequestContext
 from klamm.metadata.image.acls import AclFilter
-from klamm.request import RequestContext
+from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker
 from klamm.server.handlers.create_acls import check_elements
 from klamm.server.security.permissions import authorizer_of
-from klamm.steps import Pace, Work
 
 _RULES_PER_STEP = 256
 Resource = DescribeAclsResponse.DescribeAclsResource

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.describe_client_quotas import DescribeClientQuotasRequest, DescribeClientQuotasResponse
+from klamm.kproto.request import RequestContext
 from klamm.metadata.image.client_quotas import describe
-from klamm.request import RequestContext
 from klamm.server.broker import Broker
 
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from klamm.kproto import errors
 from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
+from klamm.kproto.request import RequestContext, located
 from klamm.metadata.image.cluster import ClusterImage
-from klamm.request import RequestContext, located
 from klamm.server.broker import Broker
 from klamm.server.security import authorized
 from klamm.server.topic_listing import broker_addresses, controller_for_clients

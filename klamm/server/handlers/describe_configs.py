@@ -11,6 +11,7 @@ from klamm.kproto import errors
 from klamm.kproto.codec import EncodedElements, encode_struct
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
+from klamm.kproto.request import RequestContext
 from klamm.metadata.controller.topic_names import invalid_name_reason
 from klamm.metadata.image.image import (
     BROKER_RESOURCE,
@@ -18,7 +19,7 @@ from klamm.metadata.image.image import (
     TOPIC_RESOURCE,
     MetadataImage,
 )
-from klamm.request import RequestContext
+from klamm.runtime.steps import Work, in_parts
 from klamm.server.broker import Broker
 from klamm.server.config import log_levels
 from klamm.server.config.broker_changes import BROKER_LOGGER_RESOURCE, check_own_id
@@ -31,7 +32,6 @@ from klamm.server.config.describe import (
     documentation_of,
 )
 from klamm.server.network.responses import RESPONSE_BYTES_MAX, too_large
-from klamm.steps import Work, in_parts
 
 Result = DescribeConfigsResponse.DescribeConfigsResult
 Entry = Result.DescribeConfigsResourceResult

@@ -9,12 +9,12 @@ from klamm.kproto.messages.describe_delegation_token import (
     DescribeDelegationTokenResponse,
 )
 from klamm.kproto.metadata_records import DelegationTokenRecord
+from klamm.kproto.request import RequestContext
 from klamm.metadata.controller.delegation_tokens import hmac_of
-from klamm.request import RequestContext
+from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker
 from klamm.server.security.permissions import Operation, ResourceType
 from klamm.server.security.token_requests import is_allowed, may_use_tokens, split_principal
-from klamm.steps import Pace, Work
 
 _TOKENS_PER_STEP = 64
 Row = DescribeDelegationTokenResponse.DescribedDelegationToken

@@ -6,7 +6,7 @@ Before version 6 a group that does not exist looks like a dead one.
 from __future__ import annotations
 
 from klamm.kproto.messages.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
 from klamm.server.broker import Broker
 from klamm.server.security import authorized
 

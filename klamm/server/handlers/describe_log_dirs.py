@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from klamm.kproto import errors
 from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
+from klamm.kproto.request import RequestContext
 from klamm.metadata.features import is_cordoned_log_dirs_supported
-from klamm.request import RequestContext
+from klamm.runtime.steps import Pace, Work, in_parts
 from klamm.server.broker import Broker
-from klamm.steps import Pace, Work, in_parts
 
 Result = DescribeLogDirsResponse.DescribeLogDirsResult
 Topic = Result.DescribeLogDirsTopic

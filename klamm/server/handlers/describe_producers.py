@@ -5,10 +5,10 @@ from __future__ import annotations
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.describe_producers import DescribeProducersRequest, DescribeProducersResponse
+from klamm.kproto.request import RequestContext
 from klamm.metadata.controller.topic_names import invalid_name_reason
-from klamm.request import RequestContext
+from klamm.runtime.steps import Pace, Work, in_parts
 from klamm.server.broker import Broker
-from klamm.steps import Pace, Work, in_parts
 
 Topic = DescribeProducersResponse.TopicResponse
 Result = Topic.PartitionResponse

@@ -6,11 +6,11 @@ v1 fetch and catch-up times (KIP-836), v2 directory ids and the voters' addresse
 from __future__ import annotations
 
 from klamm.kproto.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import ZERO_UUID
 from klamm.metadata.quorum_description import describe_unknown, is_for_quorum
-from klamm.request import RequestContext
+from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
-from klamm.steps import Work
 
 _DIRECTORIES_SINCE = 2
 

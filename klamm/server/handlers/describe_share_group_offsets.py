@@ -18,11 +18,11 @@ from klamm.kproto.messages.read_share_group_state_summary import (
     ReadShareGroupStateSummaryRequest,
     ReadShareGroupStateSummaryResponse,
 )
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import ZERO_UUID
 from klamm.metadata.image.topics import TopicsImage
-from klamm.request import RequestContext
+from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker
-from klamm.steps import Pace, Work
 
 RequestedGroup = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup
 RequestedTopic = RequestedGroup.DescribeShareGroupOffsetsRequestTopic

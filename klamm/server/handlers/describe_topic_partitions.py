@@ -11,14 +11,14 @@ from klamm.kproto.messages.describe_topic_partitions import (
     DescribeTopicPartitionsRequest,
     DescribeTopicPartitionsResponse,
 )
+from klamm.kproto.request import RequestContext
 from klamm.metadata.controller.topic_names import invalid_name_reason
 from klamm.metadata.image.cluster import ClusterImage
 from klamm.metadata.image.partition import PartitionRegistration
-from klamm.request import RequestContext
+from klamm.runtime.steps import Pace, Work, in_parts
 from klamm.server.broker import Broker
 from klamm.server.security import authorized
 from klamm.server.topic_listing import INTERNAL_TOPICS, leader_error, offline_replicas
-from klamm.steps import Pace, Work, in_parts
 
 Topic = DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic
 _NAMES_PER_STEP = 1024

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from klamm.kproto.messages.describe_transactions import DescribeTransactionsRequest, DescribeTransactionsResponse
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
 from klamm.server.broker import Broker
 from klamm.server.security.permissions import Operation
 from klamm.server.security.topic_access import refused_topics

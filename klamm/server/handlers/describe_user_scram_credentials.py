@@ -12,9 +12,9 @@ from klamm.kproto.messages.describe_user_scram_credentials import (
     DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse,
 )
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.steps import Pace, Work, in_parts
 from klamm.server.broker import Broker
-from klamm.steps import Pace, Work, in_parts
 
 _NAMES_PER_STEP = 1024
 Result = DescribeUserScramCredentialsResponse.DescribeUserScramCredentialsResult

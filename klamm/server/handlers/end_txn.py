@@ -7,8 +7,8 @@ from typing import Final
 from klamm.coordinators.transactions.transaction import EPOCH_BUMP_SINCE, InitializedProducer, ProducerEpoch
 from klamm.kproto import errors
 from klamm.kproto.messages.end_txn import EndTxnRequest, EndTxnResponse
-from klamm.reply import Reply, mapped
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply, mapped
 from klamm.server.broker import Broker
 
 _FENCED_SINCE: Final = 2

@@ -12,12 +12,12 @@ from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.frame import read_request_header
 from klamm.kproto.messages.describe_quorum import DescribeQuorumResponse
 from klamm.kproto.messages.envelope import EnvelopeRequest, EnvelopeResponse
+from klamm.kproto.request import RequestContext
 from klamm.kproto.state_files import DefaultPrincipalData
-from klamm.request import RequestContext
+from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
 from klamm.server.network.call import Call
 from klamm.server.network.routes import KnownHeader, find_route
-from klamm.steps import Work
 
 
 def handle(broker: Broker, context: RequestContext, request: EnvelopeRequest) -> Work[EnvelopeResponse]:

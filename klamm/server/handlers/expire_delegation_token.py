@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from klamm.kproto.messages.expire_delegation_token import ExpireDelegationTokenRequest, ExpireDelegationTokenResponse
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
 from klamm.server.security.token_requests import change_expiry
-from klamm.steps import Work
 
 
 def handle(

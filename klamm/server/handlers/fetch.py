@@ -16,10 +16,11 @@ from functools import partial
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
-from klamm.log.log_reader import FetchData
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.log.partition.log_reader import FetchData
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
 from klamm.server.fetching import follower_fetch, large_fetch
 from klamm.server.fetching.fetch_responses import Data, Topic, diverging_epoch, fetch_response, missing, unreadable
@@ -29,7 +30,6 @@ from klamm.server.replication.partition import Partition
 from klamm.server.replication.preferred_replica import NO_PREFERENCE, preferred_replica
 from klamm.server.replication.replica import Replica
 from klamm.server.security.permissions import authorizer_of
-from klamm.steps import Work
 
 _logger = logging.getLogger(__name__)
 

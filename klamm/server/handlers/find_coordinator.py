@@ -16,12 +16,12 @@ from typing import Final
 from klamm.coordinators.runtime.partitioner import partition_for
 from klamm.kproto import errors
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
+from klamm.kproto.request import RequestContext
 from klamm.metadata.image.image import MetadataImage
 from klamm.metadata.image.partition import PartitionRegistration
-from klamm.request import RequestContext
+from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
 from klamm.server.replication.current_leader import address_of
-from klamm.steps import Work
 
 Coordinator = FindCoordinatorResponse.Coordinator
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from klamm.kproto.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply
 from klamm.server.broker import Broker
 
 

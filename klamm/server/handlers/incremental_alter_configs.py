@@ -12,13 +12,13 @@ from klamm.kproto.messages.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 )
+from klamm.kproto.request import RequestContext
 from klamm.metadata.controller.config_changes import Alteration
 from klamm.metadata.image.image import BROKER_RESOURCE
-from klamm.request import RequestContext
+from klamm.runtime.steps import Pace, Work, in_parts
 from klamm.server.broker import Broker
 from klamm.server.config.broker_changes import BROKER_LOGGER_RESOURCE, alter_loggers, check_incremental
 from klamm.server.config.config_requests import complete
-from klamm.steps import Pace, Work, in_parts
 
 _NAMES_PER_STEP = 1024
 Result = IncrementalAlterConfigsResponse.AlterConfigsResourceResponse

@@ -12,10 +12,10 @@ from klamm.coordinators.transactions.transaction import InitializedProducer, Pro
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
-from klamm.steps import Work
 
 _FENCED_SINCE: Final = 4
 

@@ -7,8 +7,8 @@ v7 protocol type, and a protocol name that may be null (KIP-559); v8 the client'
 from __future__ import annotations
 
 from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
-from klamm.reply import Reply, mapped
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply, mapped
 from klamm.server.broker import Broker
 
 _NULL_PROTOCOL_NAME_SINCE = 7

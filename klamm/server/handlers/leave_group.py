@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from klamm.kproto.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse
-from klamm.reply import Reply, mapped
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply, mapped
 from klamm.server.broker import Broker
 
 _BATCH_SINCE = 3

@@ -10,11 +10,11 @@ from typing import Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.list_config_resources import ListConfigResourcesRequest, ListConfigResourcesResponse
+from klamm.kproto.request import RequestContext
 from klamm.metadata.image.image import BROKER_RESOURCE, CLIENT_METRICS_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE
-from klamm.request import RequestContext
+from klamm.runtime.steps import Work, in_parts
 from klamm.server.broker import Broker
 from klamm.server.config.broker_changes import BROKER_LOGGER_RESOURCE
-from klamm.steps import Work, in_parts
 
 _RESOURCES_PER_STEP: Final = 256
 _ALL: Final = (TOPIC_RESOURCE, BROKER_RESOURCE, BROKER_LOGGER_RESOURCE, CLIENT_METRICS_RESOURCE, GROUP_RESOURCE)

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
-from klamm.steps import Work
 
 
 def handle(broker: Broker, context: RequestContext, request: ListGroupsRequest) -> Work[ListGroupsResponse]:

@@ -12,12 +12,12 @@ from typing import Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
-from klamm.log import timestamps
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.log.partition import timestamps
+from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker
 from klamm.server.replication.partition import Partition
 from klamm.server.replication.replica import Replica
-from klamm.steps import Pace, Work
 
 _CONSUMER: Final = -1
 _DEBUGGER: Final = -2

@@ -16,13 +16,14 @@ from typing import Any
 from klamm.kproto import errors
 from klamm.kproto.codec import encode_struct
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
+from klamm.kproto.request import RequestContext
 from klamm.kproto.uuids import ZERO
 from klamm.metadata.controller.topic_names import CaseCollisions, invalid_name_reason
 from klamm.metadata.image.cluster import ClusterImage
 from klamm.metadata.image.image import MetadataImage
 from klamm.metadata.image.partition import PartitionRegistration
 from klamm.metadata.image.topics import TopicImage
-from klamm.request import RequestContext
+from klamm.runtime.steps import Work, in_parts
 from klamm.server.broker import Broker
 from klamm.server.security import authorized
 from klamm.server.topic_listing import (
@@ -33,7 +34,6 @@ from klamm.server.topic_listing import (
     offline_replicas,
     on_listener,
 )
-from klamm.steps import Work, in_parts
 
 Topic = MetadataResponse.MetadataResponseTopic
 Partition = Topic.MetadataResponsePartition

@@ -9,11 +9,11 @@ from collections.abc import Callable
 
 from klamm.kproto import errors
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
+from klamm.kproto.request import RequestContext
 from klamm.metadata.image.topics import TopicImage
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Work, in_parts
 from klamm.server.broker import Broker
-from klamm.steps import Work, in_parts
 
 RequestedTopic = OffsetCommitRequest.OffsetCommitRequestTopic
 ResponseTopic = OffsetCommitResponse.OffsetCommitResponseTopic

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from klamm.kproto import errors
 from klamm.kproto.messages.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
-from klamm.reply import Reply, mapped
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply, mapped
 from klamm.server.broker import Broker
 
 RequestedTopic = OffsetDeleteRequest.OffsetDeleteRequestTopic

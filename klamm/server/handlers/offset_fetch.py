@@ -10,11 +10,11 @@ from collections.abc import Sequence
 from klamm.coordinators.groups.offsets.group_offsets import OffsetReader, fetched, no_offset
 from klamm.kproto import errors
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
+from klamm.kproto.request import RequestContext
 from klamm.metadata.image.topics import TopicsImage
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Work, in_parts
 from klamm.server.broker import Broker
-from klamm.steps import Work, in_parts
 
 RequestedGroup = OffsetFetchRequest.OffsetFetchRequestGroup
 RequestedTopic = RequestedGroup.OffsetFetchRequestTopics

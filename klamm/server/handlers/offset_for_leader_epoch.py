@@ -7,9 +7,9 @@ from __future__ import annotations
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.offset_for_leader_epoch import OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker
-from klamm.steps import Pace, Work
 
 Topic = OffsetForLeaderEpochResponse.OffsetForLeaderTopicResult
 Result = Topic.EpochEndOffset

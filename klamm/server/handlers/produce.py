@@ -20,18 +20,18 @@ from klamm.kproto import compression, errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.frame import SCRATCH_BYTES
 from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
-from klamm.log.leader_append import Appended
-from klamm.log.validation import NotOneBatch
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.log.partition.leader_append import Appended
+from klamm.log.partition.validation import NotOneBatch
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Pace, Work, do_at_once
 from klamm.server.broker import Broker
 from klamm.server.network.dispatch import AcksZeroError
 from klamm.server.replication.current_leader import address_of, current_leader
 from klamm.server.replication.partition import Partition
 from klamm.server.replication.pending_produce import PendingProduce, Result, accept, must_wait, refuse
 from klamm.server.replication.transaction_partitions import Operation
-from klamm.steps import Pace, Work, do_at_once
 
 Topic = ProduceResponse.TopicProduceResponse
 Requested = ProduceRequest.TopicProduceData.PartitionProduceData

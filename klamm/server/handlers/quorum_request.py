@@ -11,9 +11,9 @@ from typing import Any, Final
 from klamm.kproto import apis
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.fetch import FetchResponse
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.runtime.reply import Reply
 from klamm.server.broker import Broker
 
 _ENDPOINTS_SINCE: Final = {

@@ -7,8 +7,8 @@ from klamm.coordinators.shares.share_shard import Read
 from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.kproto import errors
 from klamm.kproto.messages.read_share_group_state import ReadShareGroupStateRequest, ReadShareGroupStateResponse
-from klamm.reply import Reply, mapped
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply, mapped
 from klamm.server.broker import Broker
 from klamm.server.shares.state_requests import error_fields, for_each_partition
 

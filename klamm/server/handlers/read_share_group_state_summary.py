@@ -9,8 +9,8 @@ from klamm.kproto.messages.read_share_group_state_summary import (
     ReadShareGroupStateSummaryRequest,
     ReadShareGroupStateSummaryResponse,
 )
-from klamm.reply import Reply, mapped
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply, mapped
 from klamm.server.broker import Broker
 from klamm.server.shares.state_requests import error_fields, for_each_partition
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from klamm.kproto.messages.renew_delegation_token import RenewDelegationTokenRequest, RenewDelegationTokenResponse
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
 from klamm.server.security.token_requests import change_expiry
-from klamm.steps import Work
 
 
 def handle(

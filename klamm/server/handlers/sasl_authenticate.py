@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from klamm.kproto import errors
 from klamm.kproto.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
 from klamm.server.broker import Broker
 
 _MESSAGE = "SaslAuthenticate request received after successful authentication"

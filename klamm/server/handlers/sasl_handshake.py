@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from klamm.kproto import errors
 from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
 from klamm.server.broker import Broker
 
 

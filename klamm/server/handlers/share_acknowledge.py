@@ -5,8 +5,8 @@ from __future__ import annotations
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.share_acknowledge import ShareAcknowledgeRequest, ShareAcknowledgeResponse
-from klamm.reply import Reply, gather, mapped
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply, gather, mapped
 from klamm.server.broker import Broker
 from klamm.server.shares.acknowledgements import Acknowledged, acknowledge
 from klamm.server.shares.share_checks import checked_member, name_leaders

@@ -11,8 +11,8 @@ from typing import Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.share_fetch import ShareFetchRequest, ShareFetchResponse
-from klamm.reply import Reply, gather
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply, gather
 from klamm.server.broker import Broker
 from klamm.server.security.permissions import Operation, authorizer_of
 from klamm.server.security.topic_access import denied_topics

@@ -5,8 +5,8 @@ from __future__ import annotations
 from klamm.coordinators.groups.share.share_heartbeat import heartbeat_error
 from klamm.kproto import errors
 from klamm.kproto.messages.share_group_heartbeat import ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply
 from klamm.server.broker import Broker
 
 

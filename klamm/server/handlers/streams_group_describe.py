@@ -9,8 +9,8 @@ from typing import Final
 
 from klamm.coordinators.groups.streams.streams_description import DescribedStreamsGroup, description_error
 from klamm.kproto.messages.streams_group_describe import StreamsGroupDescribeRequest, StreamsGroupDescribeResponse
-from klamm.reply import Reply, mapped
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply, mapped
 from klamm.server.broker import Broker
 from klamm.server.described_groups import describe
 

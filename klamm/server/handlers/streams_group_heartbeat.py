@@ -12,9 +12,9 @@ from klamm.coordinators.groups.streams.streams_response import StreamsResult, he
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse
+from klamm.kproto.request import RequestContext
 from klamm.metadata.controller.topic_names import invalid_name_reason
-from klamm.reply import Reply, mapped
-from klamm.request import RequestContext
+from klamm.runtime.reply import Reply, mapped
 from klamm.server.broker import Broker
 from klamm.server.security.permissions import Operation
 from klamm.server.security.topic_access import denied_topics, uncreatable_topics

@@ -10,7 +10,7 @@ from klamm.kproto.messages.streams_group_topology_description_update import (
     StreamsGroupTopologyDescriptionUpdateRequest,
     StreamsGroupTopologyDescriptionUpdateResponse,
 )
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
 from klamm.server.broker import Broker
 
 

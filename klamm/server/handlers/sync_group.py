@@ -5,8 +5,8 @@ from __future__ import annotations
 from klamm.coordinators.groups.classic.member_requests import sync_error
 from klamm.kproto import errors
 from klamm.kproto.messages.sync_group import SyncGroupRequest, SyncGroupResponse
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply
 from klamm.server.broker import Broker
 
 _PROTOCOL_MANDATORY_SINCE = 5

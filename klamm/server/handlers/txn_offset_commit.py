@@ -17,12 +17,12 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from klamm.kproto.messages.txn_offset_commit import TxnOffsetCommitRequest, TxnOffsetCommitResponse
 from klamm.kproto.records import NO_SEQUENCE
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker
 from klamm.server.handlers.offset_commit import commit_existing
 from klamm.server.replication.transaction_partitions import Operation
-from klamm.steps import Pace, Work
 
 Topic = TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic
 

@@ -6,8 +6,8 @@ from klamm.coordinators.shares.share_coordinator import Refusal
 from klamm.coordinators.shares.share_state import Progress, SharePartitionKey
 from klamm.coordinators.shares.state_batches import StateBatch
 from klamm.kproto.messages.write_share_group_state import WriteShareGroupStateRequest, WriteShareGroupStateResponse
-from klamm.reply import Reply, mapped
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply, mapped
 from klamm.server.broker import Broker
 from klamm.server.shares.state_requests import error_fields, for_each_partition
 

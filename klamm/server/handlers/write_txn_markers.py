@@ -17,15 +17,15 @@ from klamm.kproto import errors
 from klamm.kproto.control_records import end_of_transaction
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
-from klamm.log import validation
-from klamm.reply import Reply, gather, mapped
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.log.partition import validation
+from klamm.runtime.reply import Reply, gather, mapped
+from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker
-from klamm.steps import Pace, Work
 
 if TYPE_CHECKING:
-    from klamm.log.io_thread import Completion
-    from klamm.log.leader_append import Appended
+    from klamm.log.partition.leader_append import Appended
+    from klamm.runtime.io_thread import Completion
     from klamm.server.replication.partition import Partition
 
 Marker = WriteTxnMarkersRequest.WritableTxnMarker

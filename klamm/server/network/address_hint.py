@@ -18,7 +18,7 @@ from klamm.server.config.addresses import address_text
 from klamm.server.replication.current_leader import address_of
 
 if TYPE_CHECKING:
-    from klamm.request import RequestContext
+    from klamm.kproto.request import RequestContext
     from klamm.server.broker import Broker
 
 log = logging.getLogger(__name__)

@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from klamm.channel import Channel
+from klamm.client.channel import Channel
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.service import Service
 
 if TYPE_CHECKING:
-    from klamm.channel import Channels
+    from klamm.client.channel import Channels
     from klamm.kproto.schema import Message
     from klamm.metadata.image.cluster import Endpoint
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
-    from klamm.seams import Clock
+    from klamm.runtime.seams import Clock
 
 
 class BrokerChannels:

@@ -15,7 +15,7 @@ from klamm.kproto.codec import decode_in_steps
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.frame import response_prefix
 from klamm.kproto.schema import Message
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.network.error_responses import error_response_in_steps
 from klamm.server.network.policies import Policies
 from klamm.server.network.portions import completed, handle_in_portions
@@ -30,11 +30,11 @@ if TYPE_CHECKING:
 
     from klamm.faults.fault import Fault
     from klamm.kproto.schema import RecordBytes
+    from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.network.connection import Connection
     from klamm.server.network.responses import Encoded
     from klamm.server.network.routes import HandlerResult, KnownHeader
-    from klamm.steps import Work
 
 _NO_POLICIES = Policies()
 

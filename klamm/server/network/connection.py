@@ -16,15 +16,15 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.frame import SCRATCH_BYTES, FrameReader, SpareBuffers
+from klamm.kproto.request import ANONYMOUS
 from klamm.kproto.schema import RecordBytes
-from klamm.reply import Reply
-from klamm.request import ANONYMOUS
+from klamm.runtime.reply import Reply
 from klamm.server.network.api_table import ROWS
 from klamm.server.network.memory import READ_BYTES, RequestMemory
-from klamm.stream import Stream
+from klamm.system.stream import Stream
 
 if TYPE_CHECKING:
-    from klamm.seams import Clock
+    from klamm.runtime.seams import Clock
     from klamm.server.network.responses import Encoded
     from klamm.server.network.routes import KnownHeader
 

@@ -9,16 +9,16 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from klamm.channel import Channel, Channels
+from klamm.client.channel import Channel, Channels
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.schema import Message
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from klamm.metadata.node_metadata import MetadataNode
     from klamm.metadata.raft.voters import VoterEndpoint
-    from klamm.seams import Timer
+    from klamm.runtime.seams import Timer
 
 _RETRY_MS: Final = 50.0
 _RETRIED: Final = frozenset(

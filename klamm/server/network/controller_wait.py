@@ -12,10 +12,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
-    from klamm.seams import Timer
+    from klamm.runtime.seams import Timer
     from klamm.server.network.controller_channel import ControllerChannel
 
 R = TypeVar("R")

@@ -9,18 +9,19 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.frame import SCRATCH_BYTES, read_api, read_request_header, response_prefix
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message, RecordBytes
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Steps, resumed
 from klamm.server.network.address_hint import LOOKUPS
 from klamm.server.network.call import Call
 from klamm.server.network.error_responses import error_response
 from klamm.server.network.responses import encode_response
 from klamm.server.network.routes import KnownHeader, Route, find_route
 from klamm.server.security.authorizer import Authorization
-from klamm.steps import Steps, resumed
 
 if TYPE_CHECKING:
+    from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.network.address_hint import AddressHint
     from klamm.server.network.connection import Connection
@@ -28,7 +29,6 @@ if TYPE_CHECKING:
     from klamm.server.network.reached_address import ReachedAddresses
     from klamm.server.network.responses import Encoded
     from klamm.server.network.routes import HandlerResult
-    from klamm.steps import Work
 
 _API_VERSIONS: Final = apis.APIS[apis.API_VERSIONS]
 GREETING_BYTES_MAX: Final = 512

@@ -21,11 +21,11 @@ from klamm.kproto.errors import (
     Unexplained,
 )
 from klamm.kproto.schema import Field, Message, Struct
-from klamm.steps import do_at_once
+from klamm.runtime.steps import do_at_once
 
 if TYPE_CHECKING:
+    from klamm.runtime.steps import Work
     from klamm.server.network.routes import Route
-    from klamm.steps import Work
 
 log = logging.getLogger(__name__)
 

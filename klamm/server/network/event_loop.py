@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from klamm.log.open_segments import OPENED
+from klamm.log.segment.open_segments import OPENED
 
 
 def new_event_loop() -> asyncio.AbstractEventLoop:

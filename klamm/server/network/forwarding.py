@@ -6,25 +6,25 @@ import ipaddress
 import struct
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.channel import response_class
+from klamm.client.channel import response_class
 from klamm.kproto import apis, errors
 from klamm.kproto.codec import decode_in_steps, encode_in_steps
 from klamm.kproto.errors import KafkaError, ProtocolError, info
 from klamm.kproto.messages.envelope import EnvelopeRequest, EnvelopeResponse
 from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.state_files import DefaultPrincipalData
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.network.call import Call
 from klamm.server.network.routes import KnownHeader
 
 if TYPE_CHECKING:
+    from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
-    from klamm.request import RequestContext
+    from klamm.runtime.steps import Steps, Work
     from klamm.server.broker import Broker
     from klamm.server.network.connection import Connection
     from klamm.server.network.responses import Encoded
     from klamm.server.network.routes import HandlerResult
-    from klamm.steps import Steps, Work
 
 _SIZE: Final = struct.Struct(">i")
 _INT16: Final = struct.Struct(">h")

@@ -8,13 +8,13 @@ from typing import Final, NamedTuple, Protocol
 
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.frame import SCRATCH_BYTES, SpareBuffers
-from klamm.reply import Reply
-from klamm.seams import Clock, Listening, Network, Timer, TlsContext
+from klamm.runtime.reply import Reply
+from klamm.runtime.seams import Clock, Listening, Network, Timer, TlsContext
+from klamm.runtime.steps import MS_PER_TURN
 from klamm.server.network.connection import Connection
 from klamm.server.network.memory import RequestMemory
 from klamm.server.network.responses import Encoded
 from klamm.server.quotas.connection_quotas import ConnectionQuotas, canonical
-from klamm.steps import MS_PER_TURN
 
 log = logging.getLogger(__name__)
 

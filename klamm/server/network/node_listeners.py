@@ -8,9 +8,10 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import apis
-from klamm.log.disk import RealDisk
+from klamm.log.disk.disk import RealDisk
 from klamm.metadata.image.cluster import Endpoint
 from klamm.metadata.image.image import BROKER_RESOURCE
+from klamm.runtime.steps import Steps
 from klamm.server.config.addresses import address_text
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listeners import LISTENERS, PLAINTEXT, PROTOCOL_MAP, SECURITY_PROTOCOLS, parse_listeners
@@ -25,12 +26,11 @@ from klamm.server.network.reached_address import ReachedAddresses, port_mapping_
 from klamm.server.quotas.connection_limits import connection_limits
 from klamm.server.quotas.connection_quotas import ConnectionQuotas
 from klamm.server.security.outgoing import follow_stores
-from klamm.steps import Steps
-from klamm.tcp import machine_name
+from klamm.system.tcp import machine_name
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataImage
-    from klamm.seams import Network
+    from klamm.runtime.seams import Network
     from klamm.server.broker import Broker
     from klamm.server.config.layers import Layers
     from klamm.server.network.connection import Connection

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto.codec import EncodedElements, encode_struct
 from klamm.kproto.schema import Message
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
+    from klamm.runtime.steps import Work
     from klamm.server.network.api_table import Split
     from klamm.server.network.routes import HandlerResult, Route
-    from klamm.steps import Work
 
 ELEMENTS_PER_STEP: Final = 32
 

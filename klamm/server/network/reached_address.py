@@ -10,13 +10,13 @@ from __future__ import annotations
 import socket
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.request import ReachedAddress
+from klamm.kproto.request import ReachedAddress
 from klamm.server.quotas.connection_quotas import canonical
 
 if TYPE_CHECKING:
     import asyncio
 
-    from klamm.log.disk import Disk
+    from klamm.log.disk.disk import Disk
 
 _CONTAINER_MARKS: Final = ("/.dockerenv", "/run/.containerenv")
 """Files that Docker and Podman create in their containers."""

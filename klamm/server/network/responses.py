@@ -13,8 +13,8 @@ from klamm.kproto.schema import Message, RecordBytes
 from klamm.server.network.error_responses import error_response_in_steps
 
 if TYPE_CHECKING:
+    from klamm.runtime.steps import Work
     from klamm.server.network.routes import Route
-    from klamm.steps import Work
 
 log = logging.getLogger(__name__)
 

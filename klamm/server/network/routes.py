@@ -14,19 +14,19 @@ from klamm.kproto.apis import APIS
 from klamm.kproto.catalog import message_class
 from klamm.kproto.frame import SCRATCH_BYTES
 from klamm.kproto.schema import Message, Struct
-from klamm.log.descriptors import DESCRIPTORS
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.network.api_table import SMALL_FRAME_BYTES, Responder, Row, find_row
+from klamm.system.descriptors import DESCRIPTORS
 
 if TYPE_CHECKING:
-    from klamm.request import RequestContext
+    from klamm.kproto.request import RequestContext
     from klamm.server.broker import Broker
     from klamm.server.network.request_counts import RequestCount
 
 HandlerResult = Message | bytes | Reply[Any] | Generator[Any, Any, Any] | None
 """The response, or its encoded body, or a Reply that resolves with it; None: there is none.
 
-A generator is a long request in steps: see `klamm/steps.py`.
+A generator is a long request in steps: see `klamm/runtime/steps.py`.
 """
 Handler = Callable[["Broker", "RequestContext", Any], HandlerResult]
 SmallRequest = tuple[Any, ...]

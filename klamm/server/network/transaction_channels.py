@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from klamm.kproto import apis
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Steps
 from klamm.server.network.broker_channels import BrokerChannel, BrokerChannels
 from klamm.server.network.routes import find_route
-from klamm.steps import Steps
 
 if TYPE_CHECKING:
-    from klamm.channel import Channels
+    from klamm.client.channel import Channels
     from klamm.kproto.schema import Message
     from klamm.server.broker import Broker
 

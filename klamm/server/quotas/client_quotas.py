@@ -13,11 +13,11 @@ from klamm.server.quotas.quota import Quota
 from klamm.server.quotas.rate import Rate, TokenBucket
 
 if TYPE_CHECKING:
+    from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
     from klamm.metadata.image.image import QuotaEntity
     from klamm.metadata.image.topics import TopicsImage
-    from klamm.request import RequestContext
-    from klamm.seams import Clock
+    from klamm.runtime.seams import Clock
     from klamm.server.quotas.throttle import Usage
 
 PRODUCER: Final = "producer_byte_rate"

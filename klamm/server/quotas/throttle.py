@@ -5,15 +5,15 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
-from klamm.steps import Work, resumed
+from klamm.runtime.steps import Work, resumed
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
     from klamm.metadata.image.topics import TopicsImage
-    from klamm.request import RequestContext
-    from klamm.seams import Clock
+    from klamm.runtime.seams import Clock
     from klamm.server.quotas.quota import Quota
 
 R = TypeVar("R")

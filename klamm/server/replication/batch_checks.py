@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
 if TYPE_CHECKING:
-    from klamm.log.io_thread import IoThread
+    from klamm.runtime.io_thread import IoThread
 
 T = TypeVar("T")
 

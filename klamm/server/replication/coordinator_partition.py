@@ -6,10 +6,10 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from klamm.kproto.schema import RecordBytes
-from klamm.log import validation
+from klamm.log.partition import validation
 
 if TYPE_CHECKING:
-    from klamm.seams import Clock
+    from klamm.runtime.seams import Clock
     from klamm.server.replication.partition import Partition
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from klamm.request import located
+from klamm.kproto.request import located
 
 if TYPE_CHECKING:
+    from klamm.kproto.request import RequestContext
     from klamm.metadata.image.image import MetadataImage
-    from klamm.request import RequestContext
 
 
 class Address(NamedTuple):

@@ -9,11 +9,11 @@ import logging
 from typing import TYPE_CHECKING
 
 from klamm.kproto.messages.fetch import FetchResponse
-from klamm.log import following
-from klamm.log.following import State
+from klamm.server.replication import following
+from klamm.server.replication.following import State
 
 if TYPE_CHECKING:
-    from klamm.log.io_thread import Completion
+    from klamm.runtime.io_thread import Completion
     from klamm.server.replication.followed_partition import FollowedPartition
 
 log = logging.getLogger(__name__)

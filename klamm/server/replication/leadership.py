@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from klamm.log.isr import Replication
+from klamm.server.replication.isr import Replication
 from klamm.server.replication.partition import Partition
 
 if TYPE_CHECKING:
-    from klamm.log.partition_log import PartitionLog
+    from klamm.log.partition.partition_log import PartitionLog
     from klamm.metadata.image.image import MetadataImage
     from klamm.metadata.image.partition import PartitionRegistration
     from klamm.metadata.image.topics import TopicPartition

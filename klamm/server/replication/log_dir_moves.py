@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.log import future_log
+from klamm.log.dirs import future_log
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from klamm.log.log_dir import LogDir
-    from klamm.log.log_dirs import LogDirs
-    from klamm.log.partition_log import PartitionLog
-    from klamm.seams import Clock, Timer
+    from klamm.log.dirs.log_dir import LogDir
+    from klamm.log.dirs.log_dirs import LogDirs
+    from klamm.log.partition.partition_log import PartitionLog
+    from klamm.runtime.seams import Clock, Timer
     from klamm.server.quotas.replication_quota import ReplicationQuota
 
 log = logging.getLogger(__name__)

@@ -12,19 +12,19 @@ from typing import TYPE_CHECKING, Protocol
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.log import leader_append, validation
-from klamm.log.partition_log import LARGE_WRITE_BYTES
-from klamm.log.record_checks import TakesLong
-from klamm.reply import Reply
+from klamm.log.partition import leader_append, validation
+from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
+from klamm.log.partition.record_checks import TakesLong
+from klamm.runtime.reply import Reply
 from klamm.server.replication.replica import Replica, Wakeable
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
 if TYPE_CHECKING:
-    from klamm.log.io_thread import Completion
-    from klamm.log.isr import IsrChange, Replication
-    from klamm.log.leader_append import Appended
-    from klamm.log.partition_log import PartitionLog
+    from klamm.log.partition.leader_append import Appended
+    from klamm.log.partition.partition_log import PartitionLog
+    from klamm.runtime.io_thread import Completion
     from klamm.server.replication.batch_checks import BatchChecks
+    from klamm.server.replication.isr import IsrChange, Replication
 
 
 class Watcher(Protocol):

@@ -10,16 +10,16 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.produce import ProduceResponse
 from klamm.kproto.record_encoding import CorruptBatch
-from klamm.log.record_checks import InvalidRecords, OpensTooLarge
-from klamm.log.validation import NotOneBatch
-from klamm.reply import Reply
+from klamm.log.partition.record_checks import InvalidRecords, OpensTooLarge
+from klamm.log.partition.validation import NotOneBatch
+from klamm.runtime.reply import Reply
 from klamm.server.replication.transaction_verification import NotVerified
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
-    from klamm.log.io_thread import Completion
-    from klamm.log.leader_append import Appended
-    from klamm.seams import Clock, Timer
+    from klamm.log.partition.leader_append import Appended
+    from klamm.runtime.io_thread import Completion
+    from klamm.runtime.seams import Clock, Timer
     from klamm.server.replication.partition import Partition
 
 Result = ProduceResponse.TopicProduceResponse.PartitionProduceResponse

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Protocol
 from klamm.kproto import errors
 
 if TYPE_CHECKING:
-    from klamm.log.partition_log import PartitionLog
+    from klamm.log.partition.partition_log import PartitionLog
 
 
 log = logging.getLogger(__name__)

@@ -13,18 +13,18 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
-from klamm.log import following
-from klamm.log.following import State, Verdict
+from klamm.server.replication import following
 from klamm.server.replication.delays import Delays
 from klamm.server.replication.fetched_partition import Data, FetchedPartition, Key, Position
+from klamm.server.replication.following import State, Verdict
 from klamm.server.replication.leader_offsets import LeaderOffsets
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from klamm.kproto.schema import Message
-    from klamm.log.io_thread import Completion
-    from klamm.seams import Timer
+    from klamm.runtime.io_thread import Completion
+    from klamm.runtime.seams import Timer
     from klamm.server.network.broker_channels import BrokerChannels
     from klamm.server.quotas.replication_quota import ReplicationQuota
     from klamm.server.replication.followed_partition import FollowedPartition

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.uuids import LOST_DIR, uuid_text
-from klamm.log.in_turns import InTurns
-from klamm.log.log_dir import TooManyOpenFiles
+from klamm.log.dirs.log_dir import TooManyOpenFiles
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.metadata.image.topics import TopicPartition
-from klamm.reply import Reply
+from klamm.runtime.in_turns import InTurns
+from klamm.runtime.reply import Reply
 from klamm.server.replication.followed_partition import FollowedPartition
 from klamm.server.replication.leadership import Leadership
 from klamm.server.replication.log_dir_moves import LogDirMoves
@@ -25,12 +25,12 @@ from klamm.server.replication.replica_index import ReplicaIndex
 from klamm.server.replication.replication_context import ReplicationContext, ReplicationPorts
 
 if TYPE_CHECKING:
-    from klamm.log.io_thread import Completion
-    from klamm.log.log_dirs import LogDirs
-    from klamm.log.partition_log import PartitionLog
+    from klamm.log.dirs.log_dirs import LogDirs
+    from klamm.log.partition.partition_log import PartitionLog
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.metadata.image.partition import PartitionRegistration
-    from klamm.seams import Timer
+    from klamm.runtime.io_thread import Completion
+    from klamm.runtime.seams import Timer
     from klamm.server.config.settings import Settings
     from klamm.server.quotas.replication_quota import ReplicationQuota
     from klamm.server.replication.partition import Partition

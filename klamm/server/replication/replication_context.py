@@ -9,24 +9,24 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
-from klamm.log.following import fetch_version
-from klamm.log.isr import UNKNOWN
 from klamm.metadata.image.image import BROKER_RESOURCE, EMPTY
 from klamm.server.network.broker_channels import BrokerChannels
 from klamm.server.quotas.replication_quota import FOLLOWER, LEADER, ReplicationQuota
 from klamm.server.replication.alter_partition import IsrChanges
+from klamm.server.replication.following import fetch_version
+from klamm.server.replication.isr import UNKNOWN
 from klamm.server.replication.replica_fetcher import FetcherPorts, FetcherSettings
 from klamm.server.replication.replica_fetchers import ReplicaFetchers
 
 if TYPE_CHECKING:
-    from klamm.channel import Channels
-    from klamm.log.isr import IsrChange
+    from klamm.client.channel import Channels
     from klamm.metadata.image.cluster import Endpoint
     from klamm.metadata.image.image import MetadataImage
-    from klamm.seams import Clock, Timer
+    from klamm.runtime.seams import Clock, Timer
     from klamm.server.config.settings import Settings
     from klamm.server.network.controller_channel import ControllerClient
     from klamm.server.replication.followed_partition import FollowedPartition
+    from klamm.server.replication.isr import IsrChange
     from klamm.server.replication.partition import Partition
     from klamm.server.replication.replica import Wakeable
 

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.metadata.image.image import EMPTY
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.replication.transaction_partitions import Operation
 
 if TYPE_CHECKING:
-    from klamm.log.leader_append import Appended
-    from klamm.seams import Clock
+    from klamm.log.partition.leader_append import Appended
+    from klamm.runtime.seams import Clock
     from klamm.server.config.settings import Settings
     from klamm.server.replication.batch_checks import BatchChecks
     from klamm.server.replication.partition import Partition

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
 from klamm.server.security.permissions import Operation, authorizer_of
 from klamm.server.service import Service
 

@@ -10,7 +10,7 @@ from klamm.server.security.access import Access, Check, on_group, on_topics
 from klamm.server.security.permissions import Authorizer, Operation, Resource, ResourceType
 
 if TYPE_CHECKING:
-    from klamm.request import RequestContext
+    from klamm.kproto.request import RequestContext
     from klamm.server.broker import Broker
 
 _CLUSTER: Final = ResourceType.CLUSTER

@@ -13,15 +13,15 @@ from klamm.kproto.codec import decode_in_steps, encode_in_steps
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.uuids import ZERO
 from klamm.metadata.image.image import GROUP_RESOURCE, TOPIC_RESOURCE
+from klamm.runtime.steps import Work, in_parts
 from klamm.server.network.error_responses import error_rows, refusal
 from klamm.server.network.portions import completed
 from klamm.server.security.access import Check
 from klamm.server.security.permissions import CLUSTER, Authorizer, Operation, Resource, ResourceType, log_denial
-from klamm.steps import Work, in_parts
 
 if TYPE_CHECKING:
+    from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import RecordBytes, Struct
-    from klamm.request import RequestContext
     from klamm.server.broker import Broker
     from klamm.server.network.routes import HandlerResult, Route
 

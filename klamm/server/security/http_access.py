@@ -9,10 +9,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.http.message import TEXT, Response, text_response
-from klamm.log.io_thread import new_thread_io
+from klamm.kproto.request import ANONYMOUS
 from klamm.metadata.scram_keys import ITERATIONS_MIN, MECHANISMS, keys_of, salted_password
-from klamm.reply import Reply, mapped
-from klamm.request import ANONYMOUS
+from klamm.runtime.io_thread import new_thread_io
+from klamm.runtime.reply import Reply, mapped
 from klamm.server.cluster_client import context_of
 from klamm.server.http_services import asks_users, http_listener
 from klamm.server.security.guarded_listener import guard_of
@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from klamm.http.message import Handler, Request
     from klamm.http.streamed_body import StreamedBody
     from klamm.kproto.metadata_records import UserScramCredentialRecord
-    from klamm.log.io_thread import IoThread
-    from klamm.seams import TlsContext
+    from klamm.runtime.io_thread import IoThread
+    from klamm.runtime.seams import TlsContext
     from klamm.server.broker import Broker
     from klamm.server.http_services import HttpService
     from klamm.server.security.sasl.exchange import Mechanism

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
+from klamm.kproto.request import ANONYMOUS
 from klamm.kproto.uuids import uuid_text
-from klamm.request import ANONYMOUS
 from klamm.server.config.authorizer_settings import SUPER_USERS, authorizer_settings
 from klamm.server.config.listeners import SECURITY_PROTOCOLS
 from klamm.server.config.profiles import CONTROLLER
@@ -15,8 +15,8 @@ from klamm.server.config.values import ConfigError
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
-    from klamm.sasl_login import SaslLogin
-    from klamm.seams import Entropy
+    from klamm.client.sasl_login import SaslLogin
+    from klamm.runtime.seams import Entropy
     from klamm.server.config.broker_config import BrokerConfig
 
 VARIABLE: Final = "KLAMM_NODE_SECRET"
@@ -40,7 +40,7 @@ def new_secret(entropy: Entropy) -> str:
 
 def node_login(secret: str) -> SaslLogin:
     """For the listeners of `only_for_nodes`."""
-    from klamm.sasl_login import SaslLogin
+    from klamm.client.sasl_login import SaslLogin
 
     return SaslLogin("PLAIN", NODE_USER, secret)
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
-from klamm.channel import Channels
-from klamm.seams import TcpNetwork
+from klamm.client.channel import Channels
+from klamm.runtime.seams import TcpNetwork
 from klamm.server.config.listener_settings import JAAS_CONFIG, LOGIN_HANDLER, OAUTHBEARER
 from klamm.server.config.node_settings import is_standalone
 from klamm.server.config.values import ConfigError
@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from asyncio import BaseProtocol
     from collections.abc import Callable
 
-    from klamm.sasl_login import Login
-    from klamm.seams import Clock, Network
+    from klamm.client.sasl_login import Login
+    from klamm.runtime.seams import Clock, Network
     from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.config.listener_settings import ListenerSettings
@@ -85,7 +85,7 @@ def _channels(config: BrokerConfig, network: Network, clock: Clock, listener: st
 
 def _login(config: BrokerConfig, settings: ListenerSettings, clock: Clock, mechanism_setting: str) -> Login:
     """The credentials of this node, from the login module of the listener. Raises ConfigError."""
-    from klamm.sasl_login import PLAIN, SCRAM_HASHES, SaslLogin
+    from klamm.client.sasl_login import PLAIN, SCRAM_HASHES, SaslLogin
     from klamm.server.security.sasl.jaas import login_modules, options_of
 
     available = (PLAIN, *SCRAM_HASHES, OAUTHBEARER)

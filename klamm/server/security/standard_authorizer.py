@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from klamm.kproto.metadata_records import AccessControlEntryRecord
-    from klamm.request import RequestContext
+    from klamm.kproto.request import RequestContext
 
 log = logging.getLogger(__name__)
 

@@ -6,19 +6,19 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.reply import Reply
-from klamm.request import ANONYMOUS
+from klamm.kproto.request import ANONYMOUS
+from klamm.runtime.reply import Reply
 from klamm.server.security.permissions import Resource, authorizer_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
     from klamm.log.machine import Decision
-    from klamm.request import RequestContext
+    from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.security.permissions import Operation, ResourceType
-    from klamm.steps import Work
 
 NO_TIME: Final = -1
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from klamm.server.security.permissions import CLUSTER, Operation, Resource, ResourceType, authorizer_of, log_denial
 
 if TYPE_CHECKING:
-    from klamm.request import RequestContext
+    from klamm.kproto.request import RequestContext
     from klamm.server.broker import Broker
 
 

@@ -9,7 +9,7 @@ from typing import Any
 from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, Unexplained
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.shares.delivery import GAP, REJECT, RENEW, Acknowledgement
 from klamm.server.shares.share_partitions import SharePartitions
 from klamm.server.shares.share_sessions import Member, TopicPartition

@@ -15,8 +15,8 @@ from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import HEADER_SIZE, Record, batches, build_batch, iter_records
 from klamm.metadata.features import SHARE_VERSION
-from klamm.reply import Reply
-from klamm.steps import Steps, Work
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Steps, Work
 
 if TYPE_CHECKING:
     from klamm.metadata.image.topics import TopicImage

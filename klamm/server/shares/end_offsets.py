@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
-from klamm.steps import Work
+from klamm.runtime.steps import Work
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataImage

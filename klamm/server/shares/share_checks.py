@@ -12,7 +12,7 @@ from klamm.server.replication.current_leader import address_of, current_leader
 from klamm.server.shares.share_sessions import Member
 
 if TYPE_CHECKING:
-    from klamm.request import RequestContext
+    from klamm.kproto.request import RequestContext
     from klamm.server.broker import Broker
 
 Row = TypeVar("Row", bound=Any)

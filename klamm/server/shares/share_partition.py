@@ -13,8 +13,8 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.read_share_group_state import ReadShareGroupStateRequest
 from klamm.kproto.messages.write_share_group_state import WriteShareGroupStateRequest
-from klamm.log import timestamps
-from klamm.reply import Reply
+from klamm.log.partition import timestamps
+from klamm.runtime.reply import Reply
 from klamm.server.shares.acquiring import Acquired, Limits, acquire, last_needed
 from klamm.server.shares.dead_letters import FAILED, REJECTED, DeadLetter, DeadLetters
 from klamm.server.shares.delivery import REJECT, RENEW, Acknowledgement, Delivery
@@ -22,7 +22,7 @@ from klamm.server.shares.share_group_settings import ShareGroupSettings, reset_d
 from klamm.server.shares.share_records import ShareRecords, readable_bytes
 
 if TYPE_CHECKING:
-    from klamm.seams import Clock, Timer
+    from klamm.runtime.seams import Clock, Timer
     from klamm.server.replication.partition import Partition
 
 log = logging.getLogger(__name__)

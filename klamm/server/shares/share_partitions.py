@@ -9,7 +9,7 @@ from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, Unexplained
 from klamm.metadata.image.image import EMPTY
-from klamm.reply import Reply, gather
+from klamm.runtime.reply import Reply, gather
 from klamm.server.shares.dead_letters import DeadLetters
 from klamm.server.shares.share_group_settings import SettingsByGroup, ShareGroupSettings
 from klamm.server.shares.share_partition import SharePartition, SharePorts

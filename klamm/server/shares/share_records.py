@@ -13,9 +13,9 @@ from klamm.server.shares.acquiring import Acquired, FetchedBatch
 
 if TYPE_CHECKING:
     from klamm.kproto.records import Batch
-    from klamm.log.partition_log import PartitionLog
-    from klamm.log.segment import LogSegment
-    from klamm.log.txn_index import AbortedTxn
+    from klamm.log.partition.partition_log import PartitionLog
+    from klamm.log.segment.segment import LogSegment
+    from klamm.log.segment.txn_index import AbortedTxn
 
 _READ_BYTES_MIN: Final = 4096
 _GROWTH_MAX: Final = 16

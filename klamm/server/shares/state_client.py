@@ -11,18 +11,18 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from klamm.channel import response_class
+from klamm.client.channel import response_class
 from klamm.coordinators.runtime.partitioner import partition_for
 from klamm.coordinators.shares import SHARE_STATE_TOPIC
 from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.reply import Reply, gather
+from klamm.runtime.reply import Reply, gather
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.metadata.image.image import MetadataImage
-    from klamm.seams import Clock
+    from klamm.runtime.seams import Clock
     from klamm.server.network.broker_channels import BrokerChannel
     from klamm.server.network.transaction_channels import LocalChannel, TransactionChannels
 

@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 from klamm.coordinators.shares.share_coordinator import Refusal
 from klamm.coordinators.shares.share_state import SharePartitionKey
-from klamm.reply import Reply, gather, mapped
+from klamm.runtime.reply import Reply, gather, mapped
 
 Row = TypeVar("Row")
 Result = TypeVar("Result")

@@ -9,7 +9,7 @@ from klamm.coordinators.groups.group_settings import GroupSettings
 from klamm.kproto.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from klamm.kproto.metadata_records import PartitionRecord, RemoveTopicRecord, TopicRecord
 from klamm.metadata.image.image import EMPTY, MetadataDelta
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from tests.coordinators.group_lab import GroupLab, result
 
 OwnedTopic = ConsumerGroupHeartbeatRequest.TopicPartitions

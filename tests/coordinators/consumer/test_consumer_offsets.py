@@ -8,7 +8,7 @@ from klamm.coordinators.groups.offsets.group_offsets import OffsetReader
 from klamm.coordinators.runtime.coordinator_record import Producer
 from klamm.kproto import errors
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
-from klamm.steps import do_at_once
+from klamm.runtime.steps import do_at_once
 from tests.coordinators.consumer.consumer_lab import Consumer, ConsumerLab
 from tests.coordinators.group_lab import result
 

@@ -7,7 +7,7 @@ import pytest
 from klamm.coordinators.groups.consumer.pattern_classes import PatternError
 from klamm.coordinators.groups.consumer.topic_pattern import compile_pattern
 from klamm.kproto import errors
-from klamm.steps import Work, do_at_once
+from klamm.runtime.steps import Work, do_at_once
 from tests.coordinators.consumer.consumer_lab import Consumer, ConsumerLab
 from tests.counting import bytecodes
 

@@ -21,7 +21,7 @@ from klamm.coordinators.groups.xxh3 import xxh3_64
 from klamm.kproto.metadata_records import PartitionRecord, RegisterBrokerRecord, TopicRecord
 from klamm.kproto.uuids import uuid_bytes
 from klamm.metadata.image.image import EMPTY, MetadataDelta
-from klamm.steps import do_at_once
+from klamm.runtime.steps import do_at_once
 
 DATA = Path(__file__).parents[2] / "data" / "groups"
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from klamm.channel import response_class
+from klamm.client.channel import response_class
 from klamm.coordinators.groups.group_coordinator import GroupCoordinator
 from klamm.kproto.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
 from klamm.kproto.messages.delete_share_group_offsets import DeleteShareGroupOffsetsRequest
 from klamm.kproto.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
-from klamm.reply import Reply
-from klamm.steps import Steps
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Steps
 from tests.coordinators.consumer.consumer_lab import ConsumerLab
 from tests.coordinators.group_lab import result
 

@@ -21,11 +21,11 @@ from klamm.log.cleaner.child import CleanerChild
 from klamm.log.cleaner.cleaning import ChildEnded
 from klamm.log.cleaner.log_cleaner import LogCleaner
 from klamm.log.cleaner.plan import CleanerSettings, CleaningPlan, PlannedSegment
-from klamm.log.disk import RealDisk
-from klamm.log.io_thread import InlineIo, ThreadIo
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk.disk import RealDisk
 from klamm.log.log_config import LogConfig
-from klamm.log.log_dirs import LogDirs
-from klamm.seams import SystemClock, SystemEntropy
+from klamm.runtime.io_thread import InlineIo, ThreadIo
+from klamm.runtime.seams import SystemClock, SystemEntropy
 
 CONFIG = {"cleanup.policy": "compact", "internal.segment.bytes": 4000, "min.cleanable.dirty.ratio": 0.1}
 

@@ -26,8 +26,8 @@ from klamm.log.cleaner.batch_cleaner import LastRecord
 from klamm.log.cleaner.cleaning import CleanedGroup, Pass
 from klamm.log.cleaner.offset_map import OffsetMap
 from klamm.log.cleaner.plan import CleaningPlan, PlannedSegment, grouped
-from klamm.log.memory_disk import MemoryDisk
-from klamm.log.txn_index import AbortedTxn
+from klamm.log.disk.memory_disk import MemoryDisk
+from klamm.log.segment.txn_index import AbortedTxn
 
 NOW = 1_700_000_000_000
 RETENTION = 1000

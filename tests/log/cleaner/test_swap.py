@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from klamm.kproto import records
-from klamm.log.disk import File
+from klamm.log.disk.disk import File
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.log_config import LogConfig
-from klamm.log.memory_disk import MemoryDisk
-from klamm.log.swap import finish_swaps
+from klamm.log.partition.swap import finish_swaps
 from tests.log.cleaner.test_runs import TOPIC_ID, Cleaning, keys
 from tests.log.conftest import Lab
 

@@ -11,7 +11,7 @@ from klamm.kproto import metadata_records as m
 from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest
 from klamm.metadata.controller.client_quotas import ClientQuotaControl
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
-from klamm.steps import do_at_once
+from klamm.runtime.steps import do_at_once
 
 Row = AlterClientQuotasRequest.EntryData
 Entity = dict[str, str | None]

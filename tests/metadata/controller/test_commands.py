@@ -18,9 +18,9 @@ from klamm.kproto.metadata_records import (
 )
 from klamm.kproto.schema import Message
 from klamm.log.machine import Decision, Driver
-from klamm.log.timers import SetTimer
 from klamm.metadata.controller.commands import RECORDS_PER_STEP, Commands
-from klamm.steps import Work
+from klamm.runtime.steps import Work
+from klamm.runtime.timers import SetTimer
 from tests.clock import FakeClock
 
 

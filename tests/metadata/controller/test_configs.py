@@ -13,7 +13,7 @@ from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConf
 from klamm.metadata.controller.config_changes import APPEND, DELETE, SET, SUBTRACT
 from klamm.metadata.controller.configs import ConfigControl
 from klamm.metadata.image.image import BROKER_RESOURCE, EMPTY, TOPIC_RESOURCE, MetadataDelta, MetadataImage
-from klamm.steps import do_at_once
+from klamm.runtime.steps import do_at_once
 
 Row = IncrementalAlterConfigsRequest.AlterConfigsResource
 BROKER_1 = m.RegisterBrokerRecord(broker_id=1, broker_epoch=0, incarnation_id=b"i" * 16, rack=None)

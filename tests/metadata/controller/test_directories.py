@@ -16,7 +16,7 @@ from klamm.metadata.controller.brokers import BrokerControl
 from klamm.metadata.controller.leadership import Leadership
 from klamm.metadata.features import BOOTSTRAP
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
-from klamm.steps import do_at_once
+from klamm.runtime.steps import do_at_once
 
 A, B = b"\x01" * 16, b"\x02" * 16
 TOPIC = b"t" * 16

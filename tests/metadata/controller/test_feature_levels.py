@@ -15,7 +15,7 @@ from klamm.metadata.controller.feature_levels import SAFE_DOWNGRADE, UNSAFE_DOWN
 from klamm.metadata.features import BOOTSTRAP, ELR_VERSION, SUPPORTED, default_levels
 from klamm.metadata.image.cluster import ControllerRegistration, VersionRange
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
-from klamm.steps import do_at_once
+from klamm.runtime.steps import do_at_once
 
 Update = UpdateFeaturesRequest.FeatureUpdateKey
 WHOLE = "The update failed for all features since the following feature had an error: "

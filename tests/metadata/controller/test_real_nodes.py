@@ -29,8 +29,8 @@ from klamm.metadata.controller.controller import Controller, ControllerSettings
 from klamm.metadata.controller.topics import TopicDefaults
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.metadata.record_codec import TYPES, record_version
-from klamm.seams import SeededEntropy
-from klamm.steps import do_at_once
+from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.steps import do_at_once
 
 LOG = Path(__file__).parents[2] / "data" / "controller_records" / "nodes.json"
 CLASSES = {cls.__name__: cls for cls in TYPES.values()}

@@ -15,7 +15,7 @@ from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.schema import Message
-from klamm.log.partition_log import PartitionLog
+from klamm.log.partition.partition_log import PartitionLog
 from klamm.metadata.image.image import MetadataImage
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node

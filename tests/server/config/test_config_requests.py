@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
+from klamm.runtime.steps import do_at_once
 from klamm.server.broker import Broker
 from klamm.server.config.broker_changes import BROKER_LOGGER_RESOURCE
 from klamm.server.config.config_requests import complete
 from klamm.server.handlers.incremental_alter_configs import Result
-from klamm.steps import do_at_once
 
 Resource = IncrementalAlterConfigsRequest.AlterConfigsResource
 

@@ -11,7 +11,7 @@ import pytest
 from compat.waiting import eventually
 from klamm.kproto import apis, errors
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.handlers import fetch
 from tests.server.replication.replication_lab import TOPIC_ID, Lab
 

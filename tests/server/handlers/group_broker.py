@@ -14,15 +14,15 @@ from klamm.kproto import apis
 from klamm.kproto import metadata_records as m
 from klamm.kproto.apis import APIS
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import uuid_text
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
-from klamm.reply import Reply
-from klamm.request import RequestContext
-from klamm.seams import SeededEntropy
+from klamm.runtime.reply import Reply
+from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.steps import Steps, Work
 from klamm.server.broker import Broker
 from klamm.server.network.routes import find_route
-from klamm.steps import Steps, Work
 from tests.clock import FakeClock
 from tests.coordinators.group_lab import FakePartition, deletion
 from tests.server.handlers.group_answers import Transcript

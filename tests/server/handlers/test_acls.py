@@ -12,7 +12,7 @@ from klamm.kproto.errors import ProtocolError
 from klamm.kproto.messages.create_acls import CreateAclsRequest, CreateAclsResponse
 from klamm.kproto.messages.delete_acls import DeleteAclsRequest, DeleteAclsResponse
 from klamm.kproto.messages.describe_acls import DescribeAclsRequest, DescribeAclsResponse
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
 from klamm.server.handlers import create_acls, delete_acls, describe_acls
 from tests.coordinators.group_lab import result
 

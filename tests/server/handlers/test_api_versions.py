@@ -10,7 +10,7 @@ import pytest
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
 from klamm.server.handlers import api_versions
 
 

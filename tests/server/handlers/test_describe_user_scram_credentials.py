@@ -11,8 +11,8 @@ from klamm.kproto import errors
 from klamm.kproto.messages.describe_user_scram_credentials import DescribeUserScramCredentialsRequest
 from klamm.kproto.metadata_records import UserScramCredentialRecord
 from klamm.metadata.image.image import EMPTY, MetadataDelta
+from klamm.runtime.steps import do_at_once
 from klamm.server.handlers.describe_user_scram_credentials import handle
-from klamm.steps import do_at_once
 
 
 def broker(*credentials: tuple[str, int]) -> Any:

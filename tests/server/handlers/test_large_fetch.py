@@ -11,10 +11,10 @@ import pytest
 from compat.waiting import eventually
 from klamm.kproto import apis
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Steps
 from klamm.server.fetching import fetch_sessions, large_fetch
 from klamm.server.handlers import fetch
-from klamm.steps import Steps
 from tests.server.replication.replication_lab import TOPIC_ID, Lab, batch
 
 Topic = FetchRequest.FetchTopic

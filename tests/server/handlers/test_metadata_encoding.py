@@ -12,14 +12,14 @@ from hypothesis import strategies as st
 from klamm.kproto import errors
 from klamm.kproto.codec import encode_struct
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
+from klamm.kproto.request import RequestContext
 from klamm.kproto.uuids import UNASSIGNED_DIR
 from klamm.metadata.image.cluster import BrokerRegistration, ClusterImage, Endpoint
 from klamm.metadata.image.partition import PartitionRegistration
 from klamm.metadata.image.topics import TopicImage
-from klamm.request import RequestContext
+from klamm.runtime.steps import Work, do_at_once
 from klamm.server.broker import Broker
 from klamm.server.handlers import metadata
-from klamm.steps import Work, do_at_once
 
 Partition = MetadataResponse.MetadataResponseTopic.MetadataResponsePartition
 

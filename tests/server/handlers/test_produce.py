@@ -12,15 +12,15 @@ from hypothesis import strategies as st
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.frame import SCRATCH_BYTES
 from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
-from klamm.log.io_thread import InlineIo
+from klamm.kproto.request import RequestContext
 from klamm.log.log_config import LogConfig
-from klamm.log.partition_log import LARGE_WRITE_BYTES
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
+from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import do_at_once
 from klamm.server.handlers import produce
 from klamm.server.replication.batch_checks import BatchChecks
 from klamm.server.replication.partition import Partition
-from klamm.steps import do_at_once
 from tests.log.conftest import Lab
 
 TOPIC_ID = b"t" * 16

@@ -12,9 +12,9 @@ from compat.waiting import eventually
 from klamm.kproto import apis, errors
 from klamm.kproto.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import do_at_once
 from klamm.server.handlers import delete_records, list_offsets
-from klamm.steps import do_at_once
 from tests.server.replication.replication_lab import TOPIC, Lab, batch
 
 _LATEST = -1

@@ -12,9 +12,9 @@ from compat.waiting import eventually
 from klamm.kproto import apis, errors
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.kproto.records import Record, build_batch
-from klamm.log.log_reader import LogReader
-from klamm.log.partition_log import PartitionLog
-from klamm.reply import Reply
+from klamm.log.partition.log_reader import LogReader
+from klamm.log.partition.partition_log import PartitionLog
+from klamm.runtime.reply import Reply
 from klamm.server.handlers import fetch
 from tests.server.replication.replication_lab import TOPIC, TOPIC_ID, Lab, batch
 

@@ -14,9 +14,9 @@ from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from klamm.kproto.records import Record, build_batch
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Steps
 from klamm.server.handlers import fetch, produce, write_txn_markers
-from klamm.steps import Steps
 from tests.server.replication.replication_lab import TOPIC, TOPIC_ID, Lab
 
 UNVERIFIED = {"transaction_partition_verification_enable": "false"}

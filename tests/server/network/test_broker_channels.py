@@ -6,14 +6,14 @@ import asyncio
 
 import pytest
 
-from klamm.channel import Channels
+from klamm.client.channel import Channels
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from klamm.kproto.metadata_records import RegisterBrokerRecord
 from klamm.metadata.image.cluster import Endpoint
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
-from klamm.seams import SystemClock, TcpNetwork
+from klamm.runtime.seams import SystemClock, TcpNetwork
 from klamm.server.network.broker_channels import BrokerChannels, RestartedBrokers
 from klamm.testing import Cluster
 

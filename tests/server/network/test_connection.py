@@ -15,14 +15,14 @@ from compat.waiting import eventually
 from klamm.kproto import apis
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.frame import SCRATCH_BYTES
-from klamm.reply import Reply
-from klamm.seams import Listening, SystemClock, TcpNetwork
+from klamm.runtime.reply import Reply
+from klamm.runtime.seams import Listening, SystemClock, TcpNetwork
 from klamm.server.network.connection import MAX_IN_FLIGHT, MAX_IN_FLIGHT_BYTES, Connection
 from klamm.server.network.listener import Limits, Listener
 from klamm.server.network.memory import RequestMemory
 from klamm.server.network.responses import Encoded
 from klamm.server.quotas.connection_quotas import ConnectionQuotas
-from klamm.stream import WRITE_BUFFER_BYTES
+from klamm.system.stream import WRITE_BUFFER_BYTES
 
 PRODUCE, FETCH, METADATA = (key.to_bytes(2, "big") for key in (apis.PRODUCE, apis.FETCH, apis.METADATA))
 """The beginning of a request."""

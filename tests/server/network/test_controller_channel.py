@@ -9,7 +9,7 @@ from typing import Any, cast
 
 import pytest
 
-from klamm.channel import Channels
+from klamm.client.channel import Channels
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.frame import read_request_header

@@ -16,15 +16,15 @@ from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopic
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.metadata import MetadataRequest
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
 from klamm.metadata.image.image import EMPTY, MetadataDelta
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Steps
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.handlers import find_coordinator, init_producer_id, metadata
 from klamm.server.producer_ids import ProducerIds
 from klamm.server.topic_creation import TopicCreation
-from klamm.steps import Steps
 from tests.clock import FakeClock
 from tests.server.handlers.group_broker import broker_record, topic_id, topic_records
 

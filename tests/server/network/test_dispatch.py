@@ -13,8 +13,8 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.kproto.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply
 from klamm.server.network import dispatch
 from klamm.server.network.api_table import ROWS
 from klamm.server.network.dispatch import Dispatcher

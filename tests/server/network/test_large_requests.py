@@ -15,7 +15,6 @@ from typing import Any
 
 import pytest
 
-from klamm import steps
 from klamm.kproto import apis, errors
 from klamm.kproto.catalog import message_class
 from klamm.kproto.codec import decode_in_steps, encode_in_steps
@@ -31,10 +30,11 @@ from klamm.kproto.messages.incremental_alter_configs import (
 )
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.schema import Field, Message, Struct
+from klamm.runtime import steps
+from klamm.runtime.steps import do_at_once
 from klamm.server.network import event_loop
 from klamm.server.network.api_table import served_apis
 from klamm.server.network.routes import Route, find_route
-from klamm.steps import do_at_once
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 from tests.loop_watchdog import LoopHeld, LoopWatchdog

@@ -19,10 +19,10 @@ from klamm.kproto.messages.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 )
-from klamm.log.memory_disk import MemoryDisk
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.controller.config_changes import DELETE, SET
 from klamm.metadata.image.image import BROKER_RESOURCE, EMPTY, MetadataDelta
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.settings import Settings
 from klamm.server.node import Node

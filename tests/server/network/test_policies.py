@@ -30,9 +30,9 @@ from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
-from klamm.log.memory_disk import MemoryDisk
-from klamm.request import RequestContext
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.network.api_table import ROWS, served_apis
 from klamm.server.network.policies import Policies

@@ -9,12 +9,12 @@ from typing import Any
 from klamm.kproto import apis, errors
 from klamm.kproto.messages.delete_groups import DeleteGroupsRequest, DeleteGroupsResponse
 from klamm.kproto.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import do_at_once
 from klamm.server.network.portions import ELEMENTS_PER_STEP, handle_in_portions
 from klamm.server.network.responses import encode_long_response
 from klamm.server.network.routes import find_route
-from klamm.steps import do_at_once
 
 
 class Handler:

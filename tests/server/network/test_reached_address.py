@@ -15,8 +15,8 @@ from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, Descr
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
-from klamm.log.memory_disk import MemoryDisk
-from klamm.request import ReachedAddress
+from klamm.kproto.request import ReachedAddress
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.network.reached_address import ReachedAddresses, port_mapping_sources
 from klamm.server.node import Node

@@ -11,10 +11,10 @@ from klamm.kproto.errors import ProtocolError
 from klamm.kproto.messages.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
 from klamm.kproto.messages.fetch import FetchResponse
 from klamm.kproto.schema import Message
+from klamm.runtime.steps import do_at_once
 from klamm.server.network import responses
 from klamm.server.network.responses import encode_long_response, encode_response
 from klamm.server.network.routes import Route, find_route
-from klamm.steps import do_at_once
 
 VERSION = 5
 Group = DescribeGroupsResponse.DescribedGroup

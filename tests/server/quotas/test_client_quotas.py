@@ -10,7 +10,7 @@ import pytest
 from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.metadata import MetadataRequest
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
 from klamm.server.quotas.client_quotas import MetadataQuotas, Windows, limit_of
 from klamm.server.quotas.quota import Quota
 from klamm.server.quotas.rate import TokenBucket

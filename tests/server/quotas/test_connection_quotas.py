@@ -10,7 +10,7 @@ from weakref import WeakSet
 import pytest
 
 from compat.waiting import eventually
-from klamm.seams import SystemClock, TcpNetwork
+from klamm.runtime.seams import SystemClock, TcpNetwork
 from klamm.server.network.connection import Connection
 from klamm.server.network.listener import Limits as ListenerLimits
 from klamm.server.network.listener import Listener

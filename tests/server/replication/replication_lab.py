@@ -11,24 +11,24 @@ from collections.abc import Callable, Sequence
 from typing import Any
 from unittest import mock
 
-from klamm.channel import Channels
+from klamm.client.channel import Channels
 from klamm.kproto import apis, errors
 from klamm.kproto import metadata_records as m
 from klamm.kproto.messages.alter_partition import AlterPartitionRequest, AlterPartitionResponse
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.kproto.records import Record, build_batch
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
-from klamm.log import in_turns
-from klamm.log.io_thread import InlineIo, IoThread
-from klamm.log.log_dirs import LogDirs
-from klamm.log.memory_disk import MemoryDisk
-from klamm.log.partition_log import PartitionLog
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk.memory_disk import MemoryDisk
+from klamm.log.partition.partition_log import PartitionLog
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.metadata.image.partition import PartitionRegistration
-from klamm.reply import Reply
-from klamm.request import RequestContext
-from klamm.seams import SeededEntropy, SystemClock, TcpNetwork
+from klamm.runtime import in_turns
+from klamm.runtime.io_thread import InlineIo, IoThread
+from klamm.runtime.reply import Reply
+from klamm.runtime.seams import SeededEntropy, SystemClock, TcpNetwork
 from klamm.server.broker import Broker
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.settings import Settings

@@ -15,16 +15,16 @@ from klamm.kproto.messages.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 )
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
-from klamm.log.memory_disk import MemoryDisk
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.controller.config_changes import SET
 from klamm.metadata.image.image import BROKER_RESOURCE
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import do_at_once
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.handlers import describe_log_dirs
 from klamm.server.node import Node
-from klamm.steps import do_at_once
 
 DIRS = ("/first", "/second")
 

@@ -13,7 +13,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.assign_replicas_to_dirs import AssignReplicasToDirsRequest, AssignReplicasToDirsResponse
 from klamm.kproto.schema import Message
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.replication.directory_reports import DirectoryReports
 
 TOPIC_ID, HERE, THERE = b"t" * 16, b"h" * 16, b"e" * 16

@@ -13,15 +13,15 @@ from compat.waiting import eventually
 from klamm.kproto import compression, errors, records
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
-from klamm.log.io_thread import DeferredIo, new_thread_io
-from klamm.log.partition_log import LARGE_WRITE_BYTES
-from klamm.reply import Reply
-from klamm.request import RequestContext
+from klamm.kproto.request import RequestContext
+from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
+from klamm.runtime.io_thread import DeferredIo, new_thread_io
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import do_at_once
 from klamm.server.handlers import produce
 from klamm.server.network.dispatch import AcksZeroError
 from klamm.server.replication.batch_checks import BatchChecks
 from klamm.server.replication.partition import Partition
-from klamm.steps import do_at_once
 from tests.log.conftest import Lab
 from tests.loop_watchdog import LoopWatchdog
 

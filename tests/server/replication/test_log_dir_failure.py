@@ -19,10 +19,10 @@ from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import UNASSIGNED_DIR
-from klamm.log import recovery
-from klamm.log.disk import RealDisk
-from klamm.log.memory_disk import MemoryDisk
-from klamm.reply import Reply
+from klamm.log.disk.disk import RealDisk
+from klamm.log.disk.memory_disk import MemoryDisk
+from klamm.log.partition import recovery
+from klamm.runtime.reply import Reply
 from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node

@@ -15,13 +15,13 @@ from klamm.kproto import apis, errors
 from klamm.kproto.messages.alter_replica_log_dirs import AlterReplicaLogDirsRequest
 from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest
 from klamm.kproto.metadata_records import ConfigRecord
-from klamm.log import checkpoint
-from klamm.log.io_thread import InlineIo
-from klamm.log.partition_log import LARGE_WRITE_BYTES
+from klamm.log.dirs import checkpoint
+from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
 from klamm.metadata.node_metadata import MetadataNode
+from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.steps import do_at_once
 from klamm.server.handlers import alter_replica_log_dirs, describe_log_dirs
 from klamm.server.quotas.replication_quota import ReplicationQuota
-from klamm.steps import do_at_once
 from tests.server.replication.replication_lab import TOPIC_ID, Lab, LabBroker, batch
 
 

@@ -14,7 +14,7 @@ from klamm.kproto import errors
 from klamm.kproto import metadata_records as m
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.uuids import UNASSIGNED_DIR
-from klamm.log.memory_disk import MemoryDisk
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.server.node import Node
 from klamm.server.replication import replicas
 from klamm.server.replication.partition import Partition

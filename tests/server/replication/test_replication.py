@@ -10,9 +10,9 @@ import pytest
 from compat.waiting import eventually
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
-from klamm.log import partition_log
-from klamm.log.io_thread import DeferredIo
-from klamm.log.partition_log import PartitionLog
+from klamm.log.partition import partition_log
+from klamm.log.partition.partition_log import PartitionLog
+from klamm.runtime.io_thread import DeferredIo
 from klamm.server.quotas.replication_quota import ReplicationQuota
 from klamm.server.replication.followed_partition import FollowedPartition
 from klamm.server.replication.partition import Partition

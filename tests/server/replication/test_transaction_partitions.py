@@ -16,7 +16,7 @@ from klamm.kproto.messages.add_partitions_to_txn import (
     AddPartitionsToTxnTopicResult,
 )
 from klamm.metadata.image.image import EMPTY, MetadataDelta
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.replication.transaction_partitions import Operation, TransactionPartitions
 from tests.clock import FakeClock
 from tests.server.handlers.group_broker import topic_records

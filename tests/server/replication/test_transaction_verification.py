@@ -13,8 +13,8 @@ from klamm.kproto import apis, errors, records
 from klamm.kproto.control_records import end_of_transaction
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
-from klamm.log import validation
-from klamm.reply import Reply
+from klamm.log.partition import validation
+from klamm.runtime.reply import Reply
 from klamm.server.handlers import produce
 from klamm.server.replication.transaction_partitions import Operation
 from klamm.server.replication.transaction_verification import Retries, TransactionVerification

@@ -8,8 +8,8 @@ import random
 import pytest
 
 from klamm.kproto.metadata_records import AccessControlEntryRecord
+from klamm.kproto.request import RequestContext
 from klamm.metadata.image.acls import ALL, ALLOW, DENY, LITERAL, PREFIXED
-from klamm.request import RequestContext
 from klamm.server.security.acl_index import AclIndex
 from klamm.server.security.permissions import Operation, Resource, ResourceType
 from klamm.server.security.standard_authorizer import StandardAuthorizer

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from klamm.client.sasl_login import SaslLogin
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_delegation_token import CreateDelegationTokenRequest
@@ -15,7 +16,6 @@ from klamm.kproto.messages.describe_delegation_token import DescribeDelegationTo
 from klamm.kproto.messages.expire_delegation_token import ExpireDelegationTokenRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.renew_delegation_token import RenewDelegationTokenRequest
-from klamm.sasl_login import SaslLogin
 from tests.server.security.test_sasl_listener import Client, broker
 
 KEY = {"delegation.token.secret.key": "key of all nodes"}

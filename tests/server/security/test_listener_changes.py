@@ -12,14 +12,14 @@ from compat.security.credentials import REFUSED, Client
 from compat.security.restricted import alter
 from compat.security.restrictions import PLAIN_MODULE
 from compat.waiting import eventually
-from klamm.channel import Channel
+from klamm.client.channel import Channel
+from klamm.client.wire_client import WireClient
 from klamm.kproto.errors import INVALID_REQUEST
 from klamm.kproto.messages.metadata import MetadataRequest
-from klamm.log.memory_disk import MemoryDisk
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.listener_settings import current_texts
 from klamm.server.node import Node
-from klamm.wire_client import WireClient
 
 KEY_STORE, TRUST_STORE = "listener.name.t.ssl.keystore.location", "listener.name.t.ssl.truststore.location"
 APP, STRANGER = Client(), Client("stranger.pem")

@@ -14,11 +14,11 @@ import pytest
 from compat.ports import free_port
 from compat.security.credentials import Client
 from compat.security.restrictions import PACKAGE, PLAIN_MODULE, TOKEN_MODULE, VALIDATOR
-from klamm.channel import Channel
+from klamm.client.channel import Channel
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_delegation_token import CreateDelegationTokenRequest
-from klamm.log.memory_disk import MemoryDisk
-from klamm.seams import TcpNetwork
+from klamm.log.disk.memory_disk import MemoryDisk
+from klamm.runtime.seams import TcpNetwork
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.values import ConfigError
 from klamm.server.node import Node

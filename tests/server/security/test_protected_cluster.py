@@ -9,15 +9,15 @@ import pytest
 
 from klamm.cli.cluster_directories import free_ports
 from klamm.cli.main import main
+from klamm.client.sasl_login import SaslLogin
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.record_encoding import Record
 from klamm.kproto.records import build_batch
-from klamm.log.disk import RealDisk
-from klamm.log.memory_disk import MEMORY_DIRECTORY, MemoryDisk
+from klamm.log.disk.disk import RealDisk
+from klamm.log.disk.memory_disk import MEMORY_DIRECTORY, MemoryDisk
 from klamm.presets.certificates import STORE_PASSWORD, certificates
-from klamm.sasl_login import SaslLogin
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
 from tests.server.security.test_sasl_listener import PLAIN, Client

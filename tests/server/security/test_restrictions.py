@@ -8,7 +8,7 @@ import pytest
 
 from compat.ports import free_port
 from compat.security.restricted import Restricted
-from klamm.log.memory_disk import MemoryDisk
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
 

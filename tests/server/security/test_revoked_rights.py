@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+from klamm.client.sasl_login import SaslLogin
 from klamm.kproto import errors
 from klamm.kproto.messages.create_acls import CreateAclsRequest
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
@@ -17,7 +18,6 @@ from klamm.kproto.messages.share_fetch import ShareFetchRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.uuids import uuid_text
 from klamm.metadata.image.acls import ALL, ALLOW, ANY, LITERAL
-from klamm.sasl_login import SaslLogin
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.security.permissions import ResourceType
 from tests.server.security.test_sasl_listener import Client, broker

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from klamm.log.io_thread import DeferredIo
 from klamm.metadata.scram_keys import keys_of, salted_password
-from klamm.reply import Reply
+from klamm.runtime.io_thread import DeferredIo
+from klamm.runtime.reply import Reply
 from klamm.server.security.sasl.exchange import AuthenticationError, Identity
 from klamm.server.security.sasl.jaas import LoginModule, parse_jaas, parse_jaas_file
 from klamm.server.security.sasl.oauthbearer import OAuthBearerExchange

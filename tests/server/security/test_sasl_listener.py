@@ -14,7 +14,8 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from klamm.channel import Channel, Channels
+from klamm.client.channel import Channel, Channels
+from klamm.client.sasl_login import Login, SaslLogin
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
@@ -23,10 +24,9 @@ from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
 from klamm.kproto.schema import Message
-from klamm.log.memory_disk import MemoryDisk
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.scram_keys import salted_password
-from klamm.sasl_login import Login, SaslLogin
-from klamm.seams import SystemClock, TcpNetwork
+from klamm.runtime.seams import SystemClock, TcpNetwork
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.values import ConfigError
 from klamm.server.node import Node

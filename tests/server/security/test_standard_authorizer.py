@@ -8,6 +8,7 @@ import pytest
 
 from compat.waiting import eventually
 from klamm.cli.cluster_directories import free_ports
+from klamm.client.sasl_login import SaslLogin
 from klamm.kproto import errors
 from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
 from klamm.kproto.messages.create_acls import CreateAclsRequest
@@ -16,9 +17,8 @@ from klamm.kproto.messages.delete_acls import DeleteAclsRequest
 from klamm.kproto.messages.describe_acls import DescribeAclsRequest
 from klamm.kproto.messages.describe_configs import DescribeConfigsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
-from klamm.log.memory_disk import MemoryDisk
+from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.image.acls import ALL, ALLOW, ANY, LITERAL, MATCH, PREFIXED
-from klamm.sasl_login import SaslLogin
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.values import ConfigError

@@ -11,12 +11,13 @@ from typing import Any
 import pytest
 from cryptography import x509
 
-from klamm.channel import Channel, Channels
+from klamm.client.channel import Channel, Channels
+from klamm.client.wire_client import WireClient
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_delegation_token import CreateDelegationTokenRequest
 from klamm.presets.certificates import STORE_PASSWORD, Files, certificates
-from klamm.seams import SystemClock, TcpNetwork, TlsClientNetwork
+from klamm.runtime.seams import SystemClock, TcpNetwork, TlsClientNetwork
 from klamm.server.config.values import ConfigError
 from klamm.server.node import Node
 from klamm.server.security.outgoing import channels_to_brokers
@@ -26,7 +27,6 @@ from klamm.server.security.tls.context import client_context
 from klamm.server.security.tls.jks import JksEntry, read_jks
 from klamm.server.security.tls.principals import parse_rules, subject_text
 from klamm.server.security.tls.stores import settings_of_client
-from klamm.wire_client import WireClient
 from tests.server.security.test_sasl_listener import broker
 
 JKS = Path(__file__).parent / "data" / "broker.jks"

@@ -9,7 +9,7 @@ from typing import Any
 from klamm.coordinators.shares.state_batches import StateBatch, cut, merge
 from klamm.kproto import records
 from klamm.kproto.messages.share_fetch import ShareFetchRequest
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.shares.delivery import ACCEPT, Acknowledgement
 from klamm.server.shares.share_group_settings import ShareGroupSettings
 from klamm.server.shares.share_partition import SharePartition, SharePorts

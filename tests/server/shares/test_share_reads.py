@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from klamm.log.partition_log import PartitionLog
+from klamm.log.partition.partition_log import PartitionLog
 from klamm.server.shares.delivery import RELEASE
 from tests.counting import bytecodes
 from tests.server.shares.share_lab import ShareLab, batch, batches, marker, transactional

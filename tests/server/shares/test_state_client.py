@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from klamm.channel import response_class
+from klamm.client.channel import response_class
 from klamm.coordinators.runtime.partitioner import partition_for
 from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.kproto import errors
@@ -15,7 +15,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.delete_share_group_state import DeleteShareGroupStateRequest
 from klamm.kproto.metadata_records import PartitionRecord, TopicRecord
 from klamm.metadata.image.image import EMPTY, MetadataDelta
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.shares.state_client import ShareStateClient
 from tests.clock import FakeClock
 

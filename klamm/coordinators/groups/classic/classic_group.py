@@ -21,7 +21,7 @@ from klamm.kproto.consumer_protocol import ConsumerProtocolSubscription
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.group_records import GroupMetadataValue
 from klamm.kproto.messages.join_group import JoinGroupResponse
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.changes import Changes

@@ -28,10 +28,10 @@ from klamm.coordinators.runtime.changes import Changes
 from klamm.coordinators.runtime.coordinator_record import Entry
 from klamm.kproto import errors
 from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
+from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
-from klamm.reply import Reply
-from klamm.request import RequestContext
-from klamm.seams import Entropy
+from klamm.runtime.reply import Reply
+from klamm.runtime.seams import Entropy
 
 JoinAnswer = JoinGroupResponse | Reply[JoinGroupResponse]
 JoinDecision = Decision[JoinGroupResponse, Entry]

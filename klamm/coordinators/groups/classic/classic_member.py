@@ -8,7 +8,7 @@ from sys import intern
 from klamm.coordinators.groups.shared_values import shared
 from klamm.kproto.messages.join_group import JoinGroupResponse
 from klamm.kproto.messages.sync_group import SyncGroupResponse
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 
 Protocols = Mapping[str, bytes]
 """Protocol name -> metadata, in order of preference."""

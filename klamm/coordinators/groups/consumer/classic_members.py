@@ -26,9 +26,9 @@ from klamm.kproto.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from klamm.kproto.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse
 from klamm.kproto.messages.sync_group import SyncGroupRequest, SyncGroupResponse
+from klamm.kproto.request import RequestContext
 from klamm.kproto.uuids import uuid_text
 from klamm.log.machine import Decision
-from klamm.request import RequestContext
 
 _MEMBER_ID_REQUIRED_SINCE = 4  # JoinGroup (KIP-394)
 

@@ -14,8 +14,8 @@ from klamm.coordinators.runtime.coordinator_record import Entry
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.consumer_group_describe import Assignment, ConsumerGroupDescribeResponse, TopicPartitions
+from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
-from klamm.request import RequestContext
 
 DescribedConsumerGroup: TypeAlias = ConsumerGroupDescribeResponse.DescribedGroup
 _CLASSIC, _CONSUMER = 0, 1

@@ -38,10 +38,10 @@ from klamm.kproto.messages.consumer_group_heartbeat import (
     ConsumerGroupHeartbeatResponse,
     TopicPartitions,
 )
+from klamm.kproto.request import RequestContext
 from klamm.kproto.uuids import uuid_text
 from klamm.log.machine import Decision
-from klamm.request import RequestContext
-from klamm.seams import Clock, Entropy
+from klamm.runtime.seams import Clock, Entropy
 
 log = logging.getLogger(__name__)
 

@@ -21,10 +21,10 @@ from klamm.coordinators.runtime.changes import Changes
 from klamm.coordinators.runtime.coordinator_record import Entry
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
-from klamm.request import RequestContext
-from klamm.seams import Clock
-from klamm.steps import MS_PER_TURN, Work
+from klamm.runtime.seams import Clock
+from klamm.runtime.steps import MS_PER_TURN, Work
 
 log = logging.getLogger(__name__)
 

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from klamm.coordinators.groups.consumer import pattern_classes as classes
 from klamm.coordinators.groups.consumer.pattern_classes import CharTest, PatternError
 from klamm.kproto import errors
-from klamm.steps import Work
+from klamm.runtime.steps import Work
 
 REPEATS_MAX: Final = 1000
 NESTING_MAX: Final = 200

@@ -18,7 +18,7 @@ from klamm.coordinators.groups.consumer.pattern_syntax import (
     Sequence,
     parse,
 )
-from klamm.steps import Pace, Work
+from klamm.runtime.steps import Pace, Work
 
 SIZE_MAX: Final = 100_000
 """The elements of an expression, with repetitions written out. A request has at most 32,767 characters for one."""

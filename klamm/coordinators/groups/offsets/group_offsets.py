@@ -10,7 +10,7 @@ from klamm.coordinators.runtime.uncommitted import Key
 from klamm.kproto import errors
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from klamm.kproto.schema import ZERO_UUID
-from klamm.steps import Work
+from klamm.runtime.steps import Work
 
 FetchRequest = OffsetFetchRequest.OffsetFetchRequestGroup
 FetchGroup = OffsetFetchResponse.OffsetFetchResponseGroup

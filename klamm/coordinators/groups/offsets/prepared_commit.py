@@ -12,7 +12,7 @@ from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import errors
 from klamm.kproto.group_records import OffsetCommitValue
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
-from klamm.steps import Work
+from klamm.runtime.steps import Work
 
 CommitTopic = OffsetCommitResponse.OffsetCommitResponseTopic
 CommitPartition = CommitTopic.OffsetCommitResponsePartition

@@ -28,10 +28,10 @@ from klamm.kproto.messages.delete_share_group_offsets import (
 from klamm.kproto.messages.delete_share_group_state import DeleteShareGroupStateRequest
 from klamm.kproto.messages.initialize_share_group_state import InitializeShareGroupStateRequest
 from klamm.kproto.messages.share_group_heartbeat import ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse
+from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
-from klamm.reply import Reply, mapped
-from klamm.request import RequestContext
-from klamm.steps import Work, waited
+from klamm.runtime.reply import Reply, mapped
+from klamm.runtime.steps import Work, waited
 
 if TYPE_CHECKING:
     from klamm.coordinators.groups.group_shard import GroupShard

@@ -32,9 +32,9 @@ from klamm.kproto.messages.share_group_heartbeat import (
     ShareGroupHeartbeatResponse,
     TopicPartitions,
 )
+from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
-from klamm.request import RequestContext
-from klamm.seams import Clock
+from klamm.runtime.seams import Clock
 
 log = logging.getLogger(__name__)
 

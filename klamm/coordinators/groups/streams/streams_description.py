@@ -22,9 +22,9 @@ from klamm.kproto.messages.streams_group_describe import (
     TaskOffset,
     TopicInfo,
 )
+from klamm.kproto.request import RequestContext
 from klamm.kproto.streams_group_records import TopicInfo as StoredTopic
 from klamm.log.machine import Decision
-from klamm.request import RequestContext
 
 DescribedStreamsGroup: TypeAlias = StreamsGroupDescribeResponse.DescribedGroup
 _Topology = DescribedStreamsGroup.Topology

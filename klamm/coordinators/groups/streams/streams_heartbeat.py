@@ -46,9 +46,9 @@ from klamm.coordinators.runtime.coordinator_record import Entry
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
+from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
-from klamm.request import RequestContext
-from klamm.seams import Clock
+from klamm.runtime.seams import Clock
 
 log = logging.getLogger(__name__)
 

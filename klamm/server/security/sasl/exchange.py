@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 
 
 class AuthenticationError(Exception):

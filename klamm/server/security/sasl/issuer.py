@@ -11,7 +11,7 @@ from typing import Final
 from urllib.parse import unquote
 
 from klamm.server.config.values import ConfigError, split_list
-from klamm.text_files import decode_leniently
+from klamm.system.text_files import decode_leniently
 
 _TIMEOUT_S: Final = 10.0
 _RESPONSE_BYTES_MAX: Final = 1 << 22

@@ -18,7 +18,7 @@ from klamm.server.config.environment import JAAS_FILE
 from klamm.server.config.listener_settings import JAAS_CONFIG, ListenerSettings
 from klamm.server.config.system_properties import expand
 from klamm.server.config.values import ConfigError
-from klamm.text_files import decode_leniently
+from klamm.system.text_files import decode_leniently
 
 _GAP: Final = re.compile(r"(?:[\0- ]+|/\*.*?(?:\*/|\Z)|/[^\n]*)*", re.DOTALL)
 _QUOTED: Final = re.compile(r"""(["'])((?:(?!\1)[^\\\n]|\\.)*)(\1?)""", re.DOTALL)

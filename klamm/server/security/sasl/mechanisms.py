@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from klamm.log.io_thread import new_thread_io
 from klamm.metadata.scram_keys import ITERATIONS_MIN, MECHANISMS
+from klamm.runtime.io_thread import new_thread_io
 from klamm.server.config.listener_settings import JAAS_CONFIG, OAUTHBEARER, SERVER_HANDLER
 from klamm.server.config.unserved import SIGNED_TOKENS
 from klamm.server.config.values import ConfigError

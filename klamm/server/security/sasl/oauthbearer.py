@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.security.sasl.exchange import AuthenticationError, Identity
 
 log = logging.getLogger(__name__)

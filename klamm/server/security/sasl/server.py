@@ -13,13 +13,13 @@ from klamm.kproto.errors import ProtocolError
 from klamm.kproto.frame import read_request_header
 from klamm.kproto.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.network.responses import encode_response
 from klamm.server.security.sasl.exchange import AuthenticationError
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
-    from klamm.seams import Clock, Timer
+    from klamm.runtime.seams import Clock, Timer
     from klamm.server.network.connection import Connection
     from klamm.server.network.listener import Serve, Server
     from klamm.server.network.responses import Encoded

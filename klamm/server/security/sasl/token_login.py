@@ -11,10 +11,10 @@ from base64 import b64encode, urlsafe_b64encode
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote_plus, urlencode
 
+from klamm.client.sasl_login import choose, send
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.sasl_login import choose, send
-from klamm.seams import StoppedClock
+from klamm.runtime.seams import StoppedClock
 from klamm.server.config.values import ConfigError
 from klamm.server.security.sasl.issuer import Issuer
 from klamm.server.security.sasl.oauthbearer import InvalidTokenError
@@ -23,8 +23,8 @@ from klamm.server.security.sasl.token_validation import decode_token, time_ms
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from klamm.sasl_login import Ask
-    from klamm.seams import Clock
+    from klamm.client.sasl_login import Ask
+    from klamm.runtime.seams import Clock
 
 URL: Final = "sasl.oauthbearer.token.endpoint.url"
 _JAAS: Final = "sasl.jaas.config"

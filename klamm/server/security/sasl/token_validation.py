@@ -8,13 +8,13 @@ from base64 import urlsafe_b64decode
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.security.sasl.key_set import Keys, key_for, verify
 from klamm.server.security.sasl.oauthbearer import InvalidTokenError, Token
 
 if TYPE_CHECKING:
-    from klamm.log.io_thread import IoThread
-    from klamm.seams import Clock
+    from klamm.runtime.io_thread import IoThread
+    from klamm.runtime.seams import Clock
 
 log = logging.getLogger(__name__)
 

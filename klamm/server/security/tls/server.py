@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from klamm.reply import Reply
+from klamm.runtime.reply import Reply
 from klamm.server.security.tls.principals import Rule, principal_of
 
 if TYPE_CHECKING:

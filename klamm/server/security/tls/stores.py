@@ -12,7 +12,7 @@ from klamm.server.config.values import ConfigError, parse
 from klamm.server.security.tls.encryption import decrypt
 from klamm.server.security.tls.jks import is_jks, read_jks
 from klamm.server.security.tls.pem import certificates_in, is_pem, open_key, private_key_in
-from klamm.text_files import decode_leniently
+from klamm.system.text_files import decode_leniently
 
 if TYPE_CHECKING:
     from cryptography import x509

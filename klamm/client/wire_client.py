@@ -1,0 +1,140 @@
+"""A small blocking client: one connection, one request at a time, any message of `klamm.kproto`."""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Self, TypeVar
+
+from klamm.kproto import errors
+from klamm.kproto.apis import API_VERSIONS, APIS
+from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.messages.header import RequestHeader
+from klamm.kproto.schema import Message
+
+if TYPE_CHECKING:
+    import ssl
+    from types import TracebackType
+
+    from klamm.client.sasl_login import Login
+
+R = TypeVar("R", bound=Message)
+
+_UNSUPPORTED_VERSION = struct.pack(">h", errors.UNSUPPORTED_VERSION)
+
+
+class WireClient:
+    """Sends requests to one address. Raises OSError if the connection fails, ProtocolError for an invalid response."""
+
+    def __init__(
+        self,
+        address: str,
+        timeout_s: float = 30.0,
+        client_id: str = "klamm-testing",
+        tls: ssl.SSLContext | None = None,
+    ) -> None:
+        host, _, port = address.rpartition(":")
+        host = host.strip("[]")
+        self._socket = socket.create_connection((host, int(port)), timeout=timeout_s)
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls is not None:
+            self._socket = tls.wrap_socket(self._socket, server_hostname=host)
+        self._client_id = client_id
+        self._correlation_id = 0
+        self._versions: Mapping[int, tuple[int, int]] | None = None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.close()
+
+    def close(self) -> None:
+        self._socket.close()
+
+    def send(self, request: Message, version: int) -> int:
+        """Send a request. Returns its correlation id."""
+        self._correlation_id += 1
+        api = APIS[type(request).__schema__.key]
+        header = RequestHeader(
+            request_api_key=api.key,
+            request_api_version=version,
+            correlation_id=self._correlation_id,
+            client_id=self._client_id,
+        )
+        frame = header.encode(api.request_header_version(version)) + request.encode(version)
+        self._socket.sendall(struct.pack(">i", len(frame)) + frame)
+        return self._correlation_id
+
+    def receive(self, response: type[R], version: int, correlation_id: int) -> R:
+        """Wait for the next response, which must have this correlation id."""
+        size, got = struct.unpack(">ii", self._read(8))
+        if got != correlation_id or size < 4:
+            # Before reading the rest: another protocol's first bytes are a size of up to 2 GB.
+            raise ProtocolError(f"expected a response with correlation id {correlation_id}, got {got}")
+        frame = self._read(size - 4)
+        api = APIS[response.__schema__.key]
+        start = api.response_header_version(version)
+        if api.key == API_VERSIONS and frame.startswith(_UNSUPPORTED_VERSION):
+            version = 0  # such responses always have version 0 (KIP-511)
+        return response.decode_from(frame, start, version)[0]
+
+    def ask(self, request: Message, version: int, response: type[R]) -> R:
+        """Send a request and wait for its response."""
+        return self.receive(response, version, self.send(request, version))
+
+    def ask_newest(self, request: Message, response: type[R], newest: int | None = None) -> R:
+        """Send a request in the newest version that the broker supports, and wait for its response.
+
+        `newest` is for requests with fields that later versions do not have. Raises KafkaError with UNSUPPORTED_VERSION
+        if there is no common version.
+        """
+        api = APIS[type(request).__schema__.key]
+        newest = api.high if newest is None else newest
+        low, high = self.versions().get(api.key, (0, -1))
+        if not max(low, api.low) <= min(high, newest):
+            has = f"has versions {low} to {high}" if high >= 0 else "does not support the API"
+            message = f"{api.name} requires a version from {api.low} to {newest}; the broker {has}"
+            raise KafkaError(errors.UNSUPPORTED_VERSION, message)
+        return self.ask(request, min(high, newest), response)
+
+    def authenticate(self, login: Login) -> None:
+        """Authenticate a new connection. Raises KafkaError if the broker refuses the credentials."""
+        from klamm.kproto.catalog import message_class
+
+        async def ask(request: Message, version: int) -> Any:
+            name = type(request).__schema__.name.removesuffix("Request")
+            return self.ask(request, version, message_class(f"{name}Response"))
+
+        with suppress(StopIteration):
+            login.authenticate(ask).send(None)  # it waits for nothing else than `ask`
+
+    def versions(self) -> Mapping[int, tuple[int, int]]:
+        """API key -> the versions that the broker supports. The first call requests them."""
+        if self._versions is None:
+            from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+
+            request = ApiVersionsRequest(client_software_name="klamm", client_software_version="1")
+            version = APIS[API_VERSIONS].high
+            response = self.ask(request, version, ApiVersionsResponse)
+            if response.error_code == errors.UNSUPPORTED_VERSION:  # an older broker, which names its newest version
+                rows = response.api_keys
+                version = next((min(row.max_version, version) for row in rows if row.api_key == API_VERSIONS), 0)
+                response = self.ask(request, version, ApiVersionsResponse)
+            if response.error_code:
+                raise KafkaError(response.error_code, "the broker refused to list its versions")
+            self._versions = {row.api_key: (row.min_version, row.max_version) for row in response.api_keys}
+        return self._versions
+
+    def _read(self, size: int) -> bytes:
+        data = bytearray()
+        while len(data) < size:
+            part = self._socket.recv(size - len(data))
+            if not part:
+                raise ConnectionResetError("the broker closed the connection")
+            data += part
+        return bytes(data)

@@ -1,0 +1,82 @@
+"""Kafka's checkpoint files of a log directory: one offset per partition.
+
+A text file: a line `0` (the version), a line with the number of entries, and a line `<topic> <partition> <offset>` for
+each. It is replaced atomically. An empty file has no entries: Kafka creates one at every start.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+if TYPE_CHECKING:
+    from klamm.log.disk.disk import Disk
+
+RECOVERY_POINT: Final = "recovery-point-offset-checkpoint"
+HIGH_WATERMARK: Final = "replication-offset-checkpoint"
+LOG_START_OFFSET: Final = "log-start-offset-checkpoint"
+CLEANER_OFFSET: Final = "cleaner-offset-checkpoint"
+
+TopicPartition: TypeAlias = tuple[str, int]
+
+_LINE_END: Final = re.compile(r"\r\n|\r|\n")
+_SPACES: Final = re.compile(r"[ \t\f\v]+")
+_NUMBER: Final = re.compile(r"[+-]?[0-9]+\Z")
+INT32: Final = 31
+INT64: Final = 63
+
+
+class MalformedCheckpoint(Exception):
+    """A checkpoint file with an invalid format."""
+
+
+def checkpoint_lines(data: bytes, path: str) -> list[list[str]]:
+    """The entries of any checkpoint file, split into words; none if the line with their number is missing.
+
+    Raises MalformedCheckpoint where Kafka's reader fails.
+    """
+    try:
+        lines = _LINE_END.split(data.decode())
+    except UnicodeDecodeError:
+        raise MalformedCheckpoint(f"{path} is not a text file") from None
+    if not lines[-1]:
+        del lines[-1]
+    if not lines:
+        return []
+    if (version := number(lines[0], INT32, path)) != 0:
+        raise MalformedCheckpoint(f"{path} has version {version}, only version 0 is supported")
+    if len(lines) == 1:
+        return []
+    count = number(lines[1], INT32, path)
+    entries = [_SPACES.split(line.rstrip()) for line in lines[2:]]
+    if len(entries) != count:
+        raise MalformedCheckpoint(f"{path} has {len(entries)} entries instead of {count}")
+    return entries
+
+
+def number(text: str, bits: int, path: str) -> int:
+    """Parse a signed decimal number of `bits` bits. Raises MalformedCheckpoint."""
+    if len(text) > 20 or not _NUMBER.match(text) or not -(1 << bits) <= (value := int(text)) < 1 << bits:
+        raise MalformedCheckpoint(f"{path} has {text[:40]!r} instead of a number")
+    return value
+
+
+def read_offsets(disk: Disk, path: str) -> dict[TopicPartition, int]:
+    """Offsets by (topic, partition); none if the file is missing. Raises MalformedCheckpoint."""
+    try:
+        data = disk.read(path)
+    except FileNotFoundError:
+        return {}
+    offsets = {}
+    for words in checkpoint_lines(data, path):
+        if len(words) != 3:
+            raise MalformedCheckpoint(f"{path} has the invalid entry {' '.join(words)[:80]!r}")
+        offsets[words[0], number(words[1], INT32, path)] = number(words[2], INT64, path)
+    return offsets
+
+
+def write_offsets(disk: Disk, path: str, offsets: Mapping[TopicPartition, int]) -> None:
+    """Replace the file."""
+    lines = [f"{topic} {index} {offset}\n" for (topic, index), offset in sorted(offsets.items())]
+    disk.write_atomic(path, f"0\n{len(lines)}\n{''.join(lines)}".encode())

@@ -1,0 +1,91 @@
+"""Work that is left from deleted partitions, and must finish before new ones with the same names are created.
+
+Checkpoints may still have the offsets of a deleted partition, and after a crash they would be applied to the new one.
+Syncs may still run, on the path that the new partition gets.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, Final
+
+from klamm.runtime.io_thread import Completion
+
+if TYPE_CHECKING:
+    from klamm.log.dirs.checkpoint import TopicPartition
+    from klamm.log.dirs.log_dir import LogDir
+    from klamm.log.partition.partition_log import PartitionLog
+
+_STALE_MAX: Final = 4096
+"""With more stale partitions than this, the checkpoints are written even if no new partition needs it."""
+
+
+class DeletedPartitions:
+    """`settling` is for callers on the event loop, `settle_now` for callers that can wait."""
+
+    def __init__(self, directories: Sequence[LogDir]) -> None:
+        self._stale: dict[LogDir, set[TopicPartition]] = {directory: set() for directory in directories}
+        """Partitions that are no longer in a directory, but may be in its checkpoints."""
+        self._writes: dict[LogDir, Completion] = {}
+        self._busy: dict[TopicPartition, list[PartitionLog]] = {}
+        """Deleted logs with running jobs. A partition that moves has two logs. See `_path_key`."""
+
+    def add(self, log: PartitionLog) -> None:
+        """Add a deleted log."""
+        key = log.topic, log.partition
+        self.note_stale(log.log_dir, (key,))
+        if log.jobs.running or log.has_pending_writes:
+            self._busy.setdefault(_path_key(key), []).append(log)
+
+    def note_stale(self, directory: LogDir, keys: Iterable[TopicPartition]) -> None:
+        """Add partitions that are in the checkpoints of a directory, but not in the directory."""
+        stale = self._stale[directory]
+        stale.update(keys)
+        if len(stale) > _STALE_MAX:
+            self._write(directory)
+
+    def settling(self, key: TopicPartition) -> Completion | None:
+        """What a new partition of that name has to wait for; None for nothing. Call this again when it is done."""
+        for busy in self._busy.get(_path_key(key), ()):
+            if (written := busy.last_write) is not None:
+                return written  # a sync may follow
+            if busy.jobs.running:
+                return busy.jobs.finished()
+        self._busy.pop(_path_key(key), None)
+        for directory, stale in self._stale.items():
+            if key in stale:
+                return self._write(directory)
+        return None
+
+    def _write(self, directory: LogDir) -> Completion:
+        """Write the checkpoints without the deleted partitions."""
+        known = self._writes.get(directory)
+        if known is not None:
+            return known
+        stale = self._stale[directory]
+        written = set(stale)
+        completion = self._writes[directory] = Completion()
+
+        def done(result: Completion) -> None:
+            if result.exception() is None or directory.failure is not None:  # a failed directory gets no new partitions
+                stale.difference_update(written)
+            del self._writes[directory]
+            completion.finish()
+
+        directory.checkpoints.write().add_done_callback(done)
+        return completion
+
+    def settle_now(self, directory: LogDir, key: TopicPartition) -> None:
+        """Finish the work before a partition is created in a directory. Raises OSError."""
+        for busy in self._busy.pop(_path_key(key), ()):
+            if busy.has_pending_writes:
+                busy.log_dir.writer.drain()
+            busy.jobs.drain()
+        if key in self._stale[directory]:
+            directory.checkpoints.write_now()
+            self._stale[directory].clear()
+
+
+def _path_key(key: TopicPartition) -> TopicPartition:
+    """Where the file system ignores case, the jobs of `Pay-0` would write into a new `pay-0`."""
+    return key[0].lower(), key[1]

@@ -1,0 +1,135 @@
+"""Moving a replica to another log directory: a second log with the suffix `-future` (KIP-113).
+
+It is filled while the current log serves requests, and then replaces it.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.log.dirs.leftovers import FUTURE_SUFFIX, suffixed_name
+from klamm.log.partition import recovery
+from klamm.log.partition.partition_metadata import InconsistentTopicId
+
+if TYPE_CHECKING:
+    from klamm.log.dirs.log_dir import LogDir
+    from klamm.log.dirs.log_dirs import LogDirs
+    from klamm.log.partition.partition_log import PartitionLog
+
+_logger = logging.getLogger(__name__)
+
+
+def create(log_dirs: LogDirs, current: PartitionLog, target: LogDir) -> PartitionLog:
+    """Create an empty log in `target` for the replica of `current`. Raises KafkaError (KAFKA_STORAGE_ERROR)."""
+    key = current.topic, current.partition
+    name = suffixed_name(*key, FUTURE_SUFFIX, target.entropy)
+    try:
+        log_dirs.settle_now(target, *key)
+        future = recovery.open_log(
+            target,
+            f"{target.path}/{name}",
+            current.topic,
+            current.partition,
+            current.config,
+            topic_id=current.topic_id,
+        )
+    except (OSError, InconsistentTopicId) as error:
+        if isinstance(error, OSError):
+            raise target.fail(error) from error
+        raise KafkaError(errors.KAFKA_STORAGE_ERROR, str(error)) from None
+    log_dirs.add_future(future)
+    if current.log_start_offset:
+        future.truncate_fully(current.log_start_offset)
+    return future
+
+
+def copy_some(current: PartitionLog, future: PartitionLog, max_bytes: int) -> int:
+    """Copy about `max_bytes` of the missing batches to `future`; returns the number of copied bytes.
+
+    Follows if the current log was truncated or its start has advanced. Records that are not written yet are not copied.
+    `future` must have no pending writes. Raises KafkaError.
+    """
+    if future.log_end_offset < current.log_start_offset:
+        future.truncate_fully(current.log_start_offset)
+    future.increment_log_start_offset(current.log_start_offset)
+    _follow_cuts(current, future)
+    if future.log_end_offset >= current.log_end_offset:
+        future.update_high_watermark(current.high_watermark)
+        return 0
+    data = current.read(future.log_end_offset, max_bytes, max_offset=current.log_end_offset, copied=True).data
+    future.append_as_follower(data)
+    future.update_high_watermark(current.high_watermark)
+    return len(data)
+
+
+def _follow_cuts(current: PartitionLog, future: PartitionLog) -> None:
+    """Truncate `future` to where both logs are equal, epoch by epoch (KIP-101)."""
+    while future.epochs.latest_epoch >= 0:
+        epoch, end_offset = current.end_offset_for_epoch(future.epochs.latest_epoch)
+        if epoch == future.epochs.latest_epoch and end_offset >= future.log_end_offset:
+            return
+        own_epoch, own_end = future.end_offset_for_epoch(epoch)
+        if epoch < 0 or own_end < 0:
+            future.truncate_fully(current.log_start_offset)
+            return
+        future.truncate_to(min(end_offset, own_end, future.log_end_offset))
+        if own_epoch == epoch:
+            return
+    future.truncate_to(min(future.log_end_offset, current.log_end_offset))
+
+
+def is_caught_up(current: PartitionLog, future: PartitionLog) -> bool:
+    """Whether `future` has all written records."""
+    return not future.has_pending_writes and future.log_end_offset == current.log_end_offset
+
+
+def catch_up(current: PartitionLog, future: PartitionLog, max_bytes: int) -> int:
+    """Wait for the pending writes of `current` and copy them; returns the number of copied bytes. Raises KafkaError."""
+    copied = 0
+    current.log_dir.writer.drain()
+    while more := copy_some(current, future, max_bytes):
+        copied += more
+        future.log_dir.writer.drain()
+    return copied
+
+
+def take_place(log_dirs: LogDirs, current: PartitionLog, future: PartitionLog) -> PartitionLog:
+    """Replace `current` by `future`; returns the log with its final name. On KAFKA_STORAGE_ERROR `current` stays.
+
+    `future` was synced before, except for the last records, so this is short. As in Kafka, the new log gets its name
+    first, and then `current` is deleted: if its directory fails then, the partition is still served.
+    """
+    key = current.topic, current.partition
+    high_watermark, log_start_offset = current.high_watermark, current.log_start_offset
+    directory = future.log_dir
+    # An epoch may have no records, or have lost them to compaction.
+    future.epochs.replace_by(current.epochs)
+    future.close()
+    path = f"{directory.path}/{current.topic}-{current.partition}"
+    try:
+        directory.disk.rename(future.directory, path)
+        directory.disk.fsync_directory(directory.path)
+        log = recovery.open_log(
+            directory,
+            path,
+            *key,
+            current.config,
+            topic_id=current.topic_id,
+            is_clean=True,
+            log_start_offset=log_start_offset,
+            high_watermark=high_watermark,
+        )
+    except OSError as error:
+        raise directory.fail(error) from error
+    if log_dirs.cleaner is not None:
+        log_dirs.cleaner.forget(key)
+    del log_dirs.futures[key]
+    log_dirs.add(log)
+    try:
+        log_dirs.discard(current)
+    except KafkaError as error:
+        _logger.warning("moved %s-%d to %s, but could not delete the old copy: %s", *key, directory.path, error.message)
+    return log

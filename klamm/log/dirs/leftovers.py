@@ -1,0 +1,108 @@
+"""Partition directories with a suffix: being deleted, moved from another log directory, or strays.
+
+Like Kafka, klamm removes a partition by one rename, and finishes the rest at the next start if necessary.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from klamm.log.partition import partition_metadata
+from klamm.log.partition.partition_metadata import InconsistentTopicId
+
+if TYPE_CHECKING:
+    from klamm.log.dirs.log_dir import LogDir
+    from klamm.log.disk.disk import Disk
+    from klamm.runtime.seams import Entropy
+
+_logger = logging.getLogger(__name__)
+
+DELETE_SUFFIX: Final = "-delete"
+FUTURE_SUFFIX: Final = "-future"
+STRAY_SUFFIX: Final = "-stray"
+_NAME_BYTES_MAX: Final = 255
+_SUFFIXED: Final = re.compile(r"(?P<partition>\S+-\S+)\.\S+(?P<suffix>-delete|-future|-stray)\Z")
+_PARTITION: Final = re.compile(r"(?P<topic>.+)-(?P<partition>\d{1,10})\Z", re.ASCII | re.DOTALL)
+
+
+class PartitionName(NamedTuple):
+    """The parsed name of a partition directory; `suffix` is empty or one of the three."""
+
+    topic: str
+    partition: int
+    suffix: str = ""
+
+
+def parse_name(name: str) -> PartitionName | None:
+    """Parse the name of a directory; None if no partition directory can have it."""
+    suffixed = _SUFFIXED.match(name)
+    if suffixed is None and name.endswith((DELETE_SUFFIX, FUTURE_SUFFIX, STRAY_SUFFIX)):
+        return None
+    match = _PARTITION.match(name if suffixed is None else suffixed["partition"])
+    if match is None:
+        return None
+    return PartitionName(match["topic"], int(match["partition"]), "" if suffixed is None else suffixed["suffix"])
+
+
+def suffixed_name(topic: str, index: int, suffix: str, entropy: Entropy) -> str:
+    """The new name of a partition directory. A long topic is shortened, so that the name fits into 255 bytes."""
+    rest = f"-{index}.{entropy.uuid().hex()}{suffix}"
+    return topic[: _NAME_BYTES_MAX - len(rest)] + rest
+
+
+def topic_id_of(disk: Disk, path: str) -> bytes | None:
+    """The topic id in a partition directory. Raises OSError for an invalid file:
+
+    Kafka then takes the log directory offline.
+    """
+    try:
+        return partition_metadata.read_topic_id(disk, f"{path}/{partition_metadata.FILE}")
+    except InconsistentTopicId as error:
+        raise OSError(str(error)) from None
+
+
+def begin_delete(directory: LogDir, name: str, topic: str, index: int, delay_ms: int) -> None:
+    """Rename a partition directory now, and delete its files after `delay_ms`. Raises OSError."""
+    target = f"{directory.path}/{suffixed_name(topic, index, DELETE_SUFFIX, directory.entropy)}"
+    directory.disk.rename(f"{directory.path}/{name}", target)
+    directory.delete_later([target], delay_ms)
+
+
+def make_stray(directory: LogDir, name: str, topic: str, index: int, reason: str) -> None:
+    """Rename a partition directory that does not belong to this broker, and keep it. Raises OSError."""
+    target = suffixed_name(topic, index, STRAY_SUFFIX, directory.entropy)
+    directory.disk.rename(f"{directory.path}/{name}", f"{directory.path}/{target}")
+    directory.disk.fsync_directory(directory.path)
+    _logger.warning(
+        "%s/%s %s: renamed to %s; delete it if it is not needed",
+        directory.path,
+        name,
+        reason,
+        target,
+    )
+
+
+def resume(directory: LogDir, name: str, parsed: PartitionName, delay_ms: int) -> None:
+    """Continue an unfinished delete; log a warning for other directories, which are kept."""
+    path = f"{directory.path}/{name}"
+    if parsed.suffix == DELETE_SUFFIX:
+        directory.delete_later([path], delay_ms)
+    elif parsed.suffix == STRAY_SUFFIX:
+        _logger.warning("%s is a stray from an earlier start, and not used", path)
+    else:
+        leave_alone(path)
+
+
+def leave_alone(path: str) -> None:
+    """Keep an unfinished move that cannot continue, as its replica is not on this node."""
+    _logger.warning("%s is an unfinished move of a replica, and not used", path)
+
+
+def promote(directory: LogDir, name: str, parsed: PartitionName, reason: str) -> None:
+    """Remove the suffix of a partition directory. Raises OSError."""
+    target = f"{parsed.topic}-{parsed.partition}"
+    directory.disk.rename(f"{directory.path}/{name}", f"{directory.path}/{target}")
+    directory.disk.fsync_directory(directory.path)
+    _logger.info("renamed %s/%s to %s: %s", directory.path, name, target, reason)

@@ -1,0 +1,165 @@
+"""Loads all partitions of the log directories at the start, in parallel and with progress.
+
+`Loading.run` may run off the event loop: it only touches files and its own results. `LogDirs` then takes these over, on
+the event loop.
+"""
+
+from __future__ import annotations
+
+import gc
+import logging
+import threading
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Final
+
+from klamm.log.dirs.leftovers import PartitionName, topic_id_of
+from klamm.log.partition import recovery
+
+if TYPE_CHECKING:
+    from klamm.log.dirs.log_dir import LogDir
+    from klamm.log.dirs.survey import AssignedDirectory, DirectoryPlan
+    from klamm.log.log_config import LogConfig
+    from klamm.log.partition.partition_log import PartitionLog
+    from klamm.runtime.seams import Clock
+
+_logger = logging.getLogger(__name__)
+
+_REPORT_INTERVAL_MS: Final = 5000
+
+Progress = Callable[[int, int], None]
+
+
+class Loading:
+    """Opens the logs of some directories. Call `run` once; the results are in the attributes."""
+
+    def __init__(
+        self,
+        plans: Sequence[DirectoryPlan],
+        config_of: Callable[[str], LogConfig],
+        assigned_directory: AssignedDirectory | None,
+        clock: Clock,
+        *,
+        threads_per_directory: int,
+        progress: Progress | None,
+    ) -> None:
+        """`threads_per_directory` 0: `run` opens all logs itself, in order."""
+        self.logs: list[PartitionLog] = []
+        self.futures: list[PartitionLog] = []
+        """The new logs of unfinished moves."""
+        self.failures: list[tuple[LogDir, OSError]] = []
+        self.strays: list[tuple[LogDir, str, PartitionName]] = []
+        self.start_error: BaseException | None = None
+        """An error that prevents the start."""
+        self.plans = plans
+        self._config_of = config_of
+        self._assigned_directory = assigned_directory
+        self._clock = clock
+        self._threads_per_directory = threads_per_directory
+        self._progress = progress
+        self._total = sum(len(plan.names) for plan in plans)
+        self._done = 0
+        self._lock = threading.Lock()
+        self._is_stopped = False
+        self._began_ms = self._reported_ms = clock.monotonic_ms()
+
+    def assigned_directory_of(self, log: PartitionLog) -> bytes | None:
+        """The id of the log directory that the metadata has for this replica; None if it has none."""
+        return (
+            None
+            if self._assigned_directory is None
+            else self._assigned_directory(log.topic, log.partition, log.topic_id)
+        )
+
+    def stop(self) -> None:
+        """Start to load no further log."""
+        self._is_stopped = True
+
+    def run(self) -> None:
+        """Open all logs. Errors are stored, not raised."""
+        for plan in self.plans:
+            if plan.names and not plan.is_clean:
+                _logger.info("recovering %d logs in %s after an unclean shutdown", len(plan.names), plan.directory.path)
+        # All objects created here stay alive: the garbage collector would visit them again and again.
+        was_enabled = gc.isenabled()
+        gc.disable()
+        try:
+            self._run_threads()
+        finally:
+            if was_enabled:
+                gc.enable()
+        if self._total:
+            took_ms = self._clock.monotonic_ms() - self._began_ms
+            _logger.info("loaded %d logs in %.0f ms", len(self.logs), took_ms)
+
+    def _run_threads(self) -> None:
+        threads = []
+        for plan in self.plans:
+            waiting = deque(plan.names)
+            count = self._threads_per_directory
+            if plan.is_clean or plan.directory.disk.is_memory:
+                # Loading clean logs is CPU work, which threads do not speed up. Recovery reads and checks files.
+                count = min(count, 1)
+            for number in range(min(count, len(waiting))):
+                name = f"klamm-recovery-{number}"
+                threads.append(threading.Thread(target=self._work, args=(plan, waiting), name=name, daemon=True))
+        if len(threads) <= 1 or all(plan.directory.disk.is_memory for plan in self.plans):
+            for plan in self.plans:
+                self._work(plan, deque(plan.names))
+            return
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            thread.join()
+
+    def _work(self, plan: DirectoryPlan, waiting: deque[tuple[str, PartitionName]]) -> None:
+        while waiting and not self._is_stopped:
+            try:
+                name, parsed = waiting.popleft()
+            except IndexError:
+                return  # another thread has taken the last one
+            try:
+                self._load(plan, name, parsed)
+            except OSError as error:
+                with self._lock:
+                    self.failures.append((plan.directory, error))
+                return
+            except Exception as error:
+                self.start_error = self.start_error or error
+                self._is_stopped = True
+                return
+            self._report()
+
+    def _load(self, plan: DirectoryPlan, name: str, parsed: PartitionName) -> None:
+        directory, key = plan.directory, (parsed.topic, parsed.partition)
+        path = f"{directory.path}/{name}"
+        topic_id = None if self._assigned_directory is None else topic_id_of(directory.disk, path)
+        if self._assigned_directory is not None and self._assigned_directory(*key, topic_id) is None:
+            with self._lock:
+                self.strays.append((directory, name, parsed))
+            return
+        is_checked = key not in plan.unchecked
+        log = recovery.open_log(
+            directory,
+            path,
+            *key,
+            self._config_of(parsed.topic),
+            stored_topic_id=topic_id,
+            is_clean=plan.is_clean and is_checked,
+            recovery_point=plan.recovery_points.get(key, 0) if is_checked else 0,
+            log_start_offset=plan.log_starts.get(key, 0) if is_checked else 0,
+            high_watermark=plan.high_watermarks.get(key, 0),
+            cleaned_offset=plan.cleaned.get(key, 0),
+        )
+        (self.futures if parsed.suffix else self.logs).append(log)
+
+    def _report(self) -> None:
+        with self._lock:
+            self._done += 1
+            done = self._done
+            if self._progress is not None:
+                self._progress(done, self._total)
+            now_ms = self._clock.monotonic_ms()
+            if now_ms - self._reported_ms >= _REPORT_INTERVAL_MS and done < self._total:
+                self._reported_ms = now_ms
+                _logger.info("loaded %d of %d logs", done, self._total)

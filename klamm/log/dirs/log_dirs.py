@@ -1,0 +1,416 @@
+"""All log directories of a node and the partitions in them.
+
+Opens and locks the directories, loads their partitions, creates and deletes partitions, writes checkpoints. The node
+has the timers: it calls `checkpoint_*`, `check_retention` and `flush_due` at Kafka's intervals. A directory that fails
+takes its partitions offline; the others keep working.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING
+
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.log.dirs import checkpoint
+from klamm.log.dirs.clean_shutdowns import CleanShutdowns
+from klamm.log.dirs.deleted_partitions import DeletedPartitions
+from klamm.log.dirs.dir_checkpoints import METADATA_TOPIC
+from klamm.log.dirs.directories import Directories
+from klamm.log.dirs.directory_choice import candidates
+from klamm.log.dirs.leftovers import begin_delete
+from klamm.log.dirs.loaded_logs import LoadedLogs
+from klamm.log.dirs.loading import Loading, Progress
+from klamm.log.dirs.log_dir import UNKNOWN_BROKER_EPOCH, LogDir
+from klamm.log.dirs.log_dir_description import LogDirDescription
+from klamm.log.dirs.meta_properties import MetaProperties
+from klamm.log.dirs.rounds import Rounds
+from klamm.log.dirs.survey import REFILLING, AssignedDirectory, Survey
+from klamm.log.log_config import LogConfig
+from klamm.log.partition import recovery
+from klamm.log.partition.partition_metadata import InconsistentTopicId
+from klamm.runtime.io_thread import Completion
+
+if TYPE_CHECKING:
+    from klamm.log.dirs.compaction import Cleaner
+    from klamm.log.disk.disk import Disk
+    from klamm.log.partition.partition_log import PartitionLog
+    from klamm.runtime.io_thread import IoThread
+    from klamm.runtime.seams import Clock, Entropy
+
+_logger = logging.getLogger(__name__)
+
+TopicPartition = checkpoint.TopicPartition
+
+
+class LogDirs(Directories):
+    """The partitions of a node, by (topic, partition). Call `open`, `load`, and at the end `close`."""
+
+    def __init__(
+        self,
+        paths: Iterable[str],
+        *,
+        disk: Disk,
+        clock: Clock,
+        entropy: Entropy,
+        writer: IoThread,
+        flusher: IoThread,
+        default_config: LogConfig | None = None,
+        recovery_threads_per_directory: int = 1,
+        metadata_path: str | None = None,
+    ) -> None:
+        """`metadata_path` is the directory of the metadata log if it is not in `paths`. It holds no partitions."""
+        self.disk = disk
+        self.clock = clock
+        self.writer = writer
+        self.flusher = flusher
+        self.default_config = default_config or LogConfig()
+        self.recovery_threads_per_directory = recovery_threads_per_directory
+        directories = [LogDir(path, disk, clock, entropy, writer=writer, flusher=flusher) for path in paths]
+        if metadata_path is not None and all(directory.path != metadata_path for directory in directories):
+            own = LogDir(metadata_path, disk, clock, entropy, writer=writer, flusher=flusher)
+            own.holds_partitions = False
+            directories.append(own)
+        super().__init__(directories, entropy)
+        for directory in self.directories:
+            directory.on_recovery_point_lowered = self._recovery_point_lowered
+        self.logs: dict[TopicPartition, PartitionLog] = {}
+        self.futures: dict[TopicPartition, PartitionLog] = {}
+        """The new logs of partitions that move to another directory (`future_log.py`)."""
+        self._deleted = DeletedPartitions(self.directories)
+        self._rounds = Rounds(self.logs, clock)
+        self.metadata_log: PartitionLog | None = None
+        self._obsolete: set[str] = set()
+        self.cleaner: Cleaner | None = None
+        """Compacts these logs; closed with them."""
+        self._clean_shutdowns = CleanShutdowns(self.directories)
+        self.on_offline: Callable[[LogDir, bytes | None, list[PartitionLog]], None] | None = None
+        """Called with a directory that has failed, its id, and the logs that were in it."""
+        self._is_loaded = False
+
+    # -- starting --
+
+    def open(self) -> MetaProperties | None:
+        """Lock the directories and read their identity, see `Directories.open`."""
+        properties = super().open()
+        for directory in self.healthy:
+            directory.on_failure = self._on_failure
+        return properties
+
+    def take_clean_shutdowns(self) -> dict[str, bool]:
+        """Which directories were shut down cleanly, by path. The first call removes the files that say so."""
+        return self._clean_shutdowns.take()
+
+    @property
+    def previous_broker_epoch(self) -> int:
+        """The broker epoch stored by the last clean shutdown, for BrokerRegistration; -1 after an unclean one."""
+        return self._clean_shutdowns.broker_epoch
+
+    def load(
+        self,
+        config_of: Callable[[str], LogConfig] | None = None,
+        progress: Progress | None = None,
+        assigned_directory: AssignedDirectory | None = None,
+    ) -> None:
+        """Open every partition in the directories, with recovery after an unclean shutdown. Raises LogDirError.
+
+        `config_of` returns the configuration of a topic by name. `progress(done, total)` may be called on any thread.
+        `assigned_directory` decides which partitions the metadata has here; the others become strays.
+        """
+        loading = self.begin_load(self.survey(assigned_directory), config_of, progress)
+        loading.run()
+        self.finish_load(loading)
+
+    def survey(self, assigned_directory: AssignedDirectory | None = None) -> Survey:
+        """The first part of `load`, which changes no partition. Raises LogDirError."""
+        is_clean = self.take_clean_shutdowns()
+        directories = {
+            directory: is_clean[directory.path] for directory in self.directories if directory.holds_partitions
+        }
+        return Survey(directories, self.directory_ids, assigned_directory)
+
+    def begin_load(
+        self, survey: Survey, config_of: Callable[[str], LogConfig] | None = None, progress: Progress | None = None
+    ) -> Loading:
+        """The second part of `load`. Call `run` of the result on any thread, and then `finish_load`."""
+        return Loading(
+            survey.prepare(self.default_config.file_delete_delay_ms),
+            config_of or (lambda _: self.default_config),
+            survey.assigned_directory,
+            self.clock,
+            threads_per_directory=self.recovery_threads_per_directory,
+            progress=progress,
+        )
+
+    def finish_load(self, loading: Loading) -> None:
+        """Take over the loaded logs. Raises LogDirError, and any other error that prevents the start."""
+        loaded = LoadedLogs(self, loading)
+        loaded.take_over()
+        self._is_loaded = True
+        for directory in self.directories:
+            directory.checkpoints.is_complete = True
+        for plan in loading.plans:
+            known = plan.recovery_points.keys() | plan.log_starts.keys() | plan.high_watermarks.keys()
+            self._deleted.note_stale(plan.directory, known - plan.directory.all_logs().keys())
+        for directory in loaded.directories_to_lower():
+            self._recovery_point_lowered(directory)
+
+    def open_metadata_log(self, config: LogConfig, directory: LogDir | None = None) -> PartitionLog:
+        """The log of `__cluster_metadata-0`, by default in the first directory. After `open`. Raises OSError."""
+        directory = directory or self.directories[0]
+        key = (METADATA_TOPIC, 0)
+        self.metadata_log = directory.metadata_log = recovery.open_log(
+            directory,
+            f"{directory.path}/{METADATA_TOPIC}-0",
+            METADATA_TOPIC,
+            0,
+            config,
+            is_clean=self.take_clean_shutdowns()[directory.path],
+            recovery_point=directory.read_checkpoint(checkpoint.RECOVERY_POINT).get(key, 0),
+            log_start_offset=directory.read_checkpoint(checkpoint.LOG_START_OFFSET).get(key, 0),
+            obsolete=self._obsolete,
+        )
+        return self.metadata_log
+
+    def remove_obsolete(self) -> None:
+        """Remove what `open_metadata_log` has left, as a refused start changes no file. Raises OSError."""
+        for path in sorted(self._obsolete):
+            self.disk.remove(path)
+
+    # -- partitions --
+
+    def add(self, log: PartitionLog) -> None:
+        """Serve a partition with `log` from now on."""
+        key = log.topic, log.partition
+        self.logs[key] = log.log_dir.logs[key] = log
+
+    def add_future(self, log: PartitionLog) -> None:
+        """Move a partition to another directory by filling `log`."""
+        key = log.topic, log.partition
+        self.futures[key] = log.log_dir.logs[key] = log
+
+    def get(self, topic: str, partition: int) -> PartitionLog | None:
+        """The log of a partition; None if it is not on this node."""
+        return self.logs.get((topic, partition))
+
+    def create(
+        self,
+        topic: str,
+        partition: int,
+        topic_id: bytes,
+        config: LogConfig,
+        directory_id: bytes | None = None,
+        *,
+        is_refill: bool = False,
+    ) -> PartitionLog:
+        """Create a partition in the directory that the metadata names, or in the one with the fewest partitions.
+
+        Returns an existing log with that topic id. `directory_id` is None or UNASSIGNED_DIR for a new replica.
+        `is_refill`: the log replaces a lost one, until `end_refill`. Raises KafkaError: KAFKA_STORAGE_ERROR,
+        INCONSISTENT_TOPIC_ID.
+        """
+        log = self.logs.get((topic, partition))
+        if log is not None:
+            try:
+                log.assign_topic_id(topic_id)
+            except InconsistentTopicId as error:
+                raise KafkaError(errors.INCONSISTENT_TOPIC_ID, str(error)) from None
+            return log
+        for directory in candidates(self, topic, partition, directory_id):
+            try:
+                if (other := directory.other_case_of(f"{topic}-{partition}")) is not None:
+                    reason = f"{directory.path} ignores the case of names, and has {other}: delete one of the topics"
+                    raise KafkaError(errors.KAFKA_STORAGE_ERROR, reason)
+                self._deleted.settle_now(directory, (topic, partition))
+                path = f"{directory.path}/{topic}-{partition}"
+                if is_refill:
+                    self.disk.make_directory(path)
+                    self.disk.open(f"{path}/{REFILLING}", create=True).close()
+                log = recovery.open_log(directory, path, topic, partition, config, topic_id=topic_id)
+            except InconsistentTopicId as error:
+                raise KafkaError(errors.INCONSISTENT_TOPIC_ID, str(error)) from None
+            except OSError as error:
+                failure = directory.fail(error)
+                if directory.failure is None:
+                    raise failure from None
+                continue
+            self.add(log)
+            return log
+        raise KafkaError(errors.KAFKA_STORAGE_ERROR, f"no log directory is online for {topic}-{partition}")
+
+    def end_refill(self, topic: str, partition: int) -> None:
+        """The log of a lost replica counts again. Raises KAFKA_STORAGE_ERROR."""
+        if (log := self.logs.get((topic, partition))) is not None:
+            try:
+                self.disk.remove(f"{log.directory}/{REFILLING}")
+            except OSError as error:
+                raise log.log_dir.fail(error) from error
+
+    def settling(self, topic: str, partition: int) -> Completion | None:
+        """What `create` would wait for: work left from a deleted partition of that name. None if there is none."""
+        return self._deleted.settling((topic, partition))
+
+    def directory_id_of(self, topic: str, partition: int) -> bytes | None:
+        """The id of the directory with a partition's log; None if it is not on this node."""
+        log = self.logs.get((topic, partition))
+        return None if log is None else self.directory_ids.get(log.log_dir.path)
+
+    def delete(self, topic: str, partition: int) -> None:
+        """Remove a partition at once, and its files after `file.delete.delay.ms`. Raises KAFKA_STORAGE_ERROR."""
+        if self.cleaner is not None:
+            self.cleaner.forget((topic, partition))
+        log = self.logs.pop((topic, partition), None)
+        if log is not None:
+            self.discard(log)
+
+    def delete_future(self, topic: str, partition: int) -> None:
+        """Cancel the move of a partition: delete its new log as `delete` does. Raises KAFKA_STORAGE_ERROR."""
+        future = self.futures.pop((topic, partition), None)
+        if future is not None and future.log_dir.failure is None:
+            self.discard(future)
+
+    def discard(self, log: PartitionLog) -> None:
+        """Delete a log that no longer serves a partition. Raises KAFKA_STORAGE_ERROR."""
+        directory, name = log.log_dir, log.directory.rpartition("/")[2]
+        directory.logs.pop((log.topic, log.partition), None)
+        self._deleted.add(log)
+        try:
+            log.close_files()  # first: a drive of Windows does not rename a directory with an open file
+            begin_delete(directory, name, log.topic, log.partition, log.config.file_delete_delay_ms)
+        except OSError as error:
+            raise directory.fail(error) from error
+
+    def settle_now(self, directory: LogDir, topic: str, partition: int) -> None:
+        """Finish the work of a deleted partition, before one of that name is created. Raises OSError."""
+        self._deleted.settle_now(directory, (topic, partition))
+
+    # -- failures --
+
+    def _on_failure(self, directory: LogDir) -> None:
+        # The caller that met the error still uses the log: wait until it has returned.
+        self.clock.call_soon(lambda: self._take_offline(directory))
+
+    def _take_offline(self, directory: LogDir) -> None:
+        """Close everything in a directory that has failed, so that it can be unmounted."""
+        directory_id = self.directory_ids.pop(directory.path, None)
+        gone = []
+        for key, log in list(directory.logs.items()):
+            log.close_files()
+            if self.logs.get(key) is log:
+                gone.append(self.logs.pop(key))
+            elif self.futures.get(key) is log:
+                del self.futures[key]
+        directory.logs.clear()
+        if directory.metadata_log is not None:
+            directory.metadata_log.close_files()
+        directory.release()
+        if self.on_offline is not None:
+            self.on_offline(directory, directory_id, gone)
+
+    # -- periodic work --
+
+    def checkpoint_high_watermarks(self) -> None:
+        """Every `replica.high.watermark.checkpoint.interval.ms` (5 s)."""
+        self._write_checkpoints(checkpoint.HIGH_WATERMARK)
+
+    def checkpoint_recovery_points(self) -> None:
+        """Every `log.flush.offset.checkpoint.interval.ms` (60 s)."""
+        self._write_checkpoints(checkpoint.RECOVERY_POINT)
+
+    def checkpoint_log_start_offsets(self) -> None:
+        """Every `log.flush.start.offset.checkpoint.interval.ms` (60 s). Only offsets that no file name shows."""
+        self._write_checkpoints(checkpoint.LOG_START_OFFSET)
+
+    def _write_checkpoints(self, name: str) -> None:
+        for directory in self.healthy:
+            directory.checkpoints.write((name,))
+
+    def _recovery_point_lowered(self, directory: LogDir, is_start_lower: bool = False) -> None:
+        names = [checkpoint.LOG_START_OFFSET] if is_start_lower else []
+        try:
+            directory.checkpoints.write_now([*names, checkpoint.RECOVERY_POINT])
+            if self.cleaner is not None:
+                self.cleaner.log_was_cut(directory)
+        except OSError as error:
+            raise directory.fail(error) from error
+
+    def check_retention(self, now_ms: int) -> None:
+        """Every `log.retention.check.interval.ms` (5 min): delete old segments of all logs."""
+        self._rounds.check_retention(now_ms, self.cleaner)
+
+    def set_producer_id_expiration(self, expiration_ms: int) -> None:
+        """`producer.id.expiration.ms`, also for the producers in snapshots."""
+        for directory in self.directories:
+            directory.producer_id_expiration_ms = expiration_ms
+
+    def remove_expired_producers(self, now_ms: int) -> None:
+        """Every `producer.id.expiration.check.interval.ms` (10 min)."""
+        self._rounds.remove_expired_producers(now_ms)
+
+    def flush_due(self, now_ms: int) -> None:
+        """Every `log.flush.scheduler.interval.ms` (by default never), for `flush.ms`."""
+        self._rounds.flush_due(now_ms)
+
+    def describe(self) -> list[LogDirDescription]:
+        """Every directory with its space and partitions (DescribeLogDirs)."""
+        directories = [directory for directory in self.directories if directory.holds_partitions]
+        return [LogDirDescription.of(directory, self.logs) for directory in directories]
+
+    # -- stopping --
+
+    def close_unused(self) -> None:
+        """End a start that has appended nothing. Leaves all files as they were, as `close` would write indexes."""
+        if self.metadata_log is not None:
+            self.metadata_log.close_files()
+            self.metadata_log.log_dir.metadata_log = None
+        self.close()
+
+    def close(self, broker_epoch: int = UNKNOWN_BROKER_EPOCH) -> None:
+        """Shut down cleanly: wait for the threads, close all logs, write the checkpoints and release the locks.
+
+        If `load` has not finished, a clean directory stays clean, as nothing in it has changed.
+        """
+        self._rounds.close()
+        if self.cleaner is not None:
+            self.cleaner.close()
+        self.writer.close()
+        self.flusher.close()
+        for directory in self.directories:
+            directory.on_failure = None  # nothing reacts to failures now, and threads close the logs
+            try:
+                self._close_logs(directory.all_logs().values())
+                if directory.failure is not None:
+                    continue
+                if self._is_loaded:
+                    directory.checkpoints.write_now()
+                    directory.write_clean_shutdown(broker_epoch)
+                else:
+                    self._clean_shutdowns.restore(directory)
+            except KafkaError as error:
+                _logger.error("could not close log directory %s cleanly: %s", directory.path, error.message)
+            except OSError as error:
+                directory.fail(error)
+            finally:
+                directory.release()
+
+    def _close_logs(self, logs: Iterable[PartitionLog]) -> None:
+        """Close logs in parallel, as most of the time is spent in syncs. Raises KafkaError, OSError."""
+        closings = []
+        for log in logs:
+            closing = Completion()
+            self.flusher.submit(log.close, closing.finish, lane=log.directory)
+            closings.append(closing)
+        self.flusher.close()
+        for closing in closings:
+            if (error := closing.exception()) is not None:
+                raise error
+
+    def release(self) -> None:
+        """Release the directories without closing anything, like a killed process."""
+        self._rounds.close()
+        if self.cleaner is not None:
+            self.cleaner.close()
+        for directory in self.directories:
+            directory.on_failure = None
+            directory.release()

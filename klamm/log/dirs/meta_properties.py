@@ -1,0 +1,74 @@
+"""`meta.properties`: the cluster, node and directory id of a log directory.
+
+Java properties, version 1. Every log directory has one, with its own directory id (KIP-858).
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from klamm.kproto.uuids import uuid_bytes, uuid_text
+
+if TYPE_CHECKING:
+    from klamm.log.disk.disk import Disk
+
+FILE: Final = "meta.properties"
+
+
+class InvalidMetaProperties(Exception):
+    """A `meta.properties` that cannot be used. The message is for the user who starts the node."""
+
+
+class MissingIdentity(InvalidMetaProperties):
+    """A file of version 0 without cluster or node id, with which Kafka does not start."""
+
+
+class MetaProperties(NamedTuple):
+    """`cluster_id` is text chosen by the user; `directory_id` has 16 bytes, or is None (before KIP-858)."""
+
+    cluster_id: str
+    node_id: int
+    directory_id: bytes | None
+
+
+def read(disk: Disk, path: str) -> MetaProperties | None:
+    """None if there is no file: the directory is not formatted. Raises InvalidMetaProperties."""
+    try:
+        text = disk.read(path).decode("latin-1")
+    except FileNotFoundError:
+        return None
+    values: dict[str, str] = {}
+    for line in text.splitlines():
+        name, separator, value = line.partition("=")
+        if separator and not line.lstrip().startswith(("#", "!")):
+            values[name.strip()] = value.strip().replace("\\:", ":").replace("\\=", "=")
+    # A file without a version has version 0, and is from a cluster that once used ZooKeeper.
+    version = values.get("version", "0")
+    if version not in ("0", "1"):
+        raise InvalidMetaProperties(f"{path}: version {version!r}, expected 1")
+    directory_id = values.get("directory.id")
+    try:
+        return MetaProperties(
+            values["cluster.id"],
+            int(values["broker.id" if version == "0" else "node.id"]),
+            None if directory_id is None else uuid_bytes(directory_id),
+        )
+    except KeyError as error:
+        kind = MissingIdentity if version == "0" else InvalidMetaProperties
+        raise kind(f"{path}: {error.args[0]} is missing") from None
+    except ValueError as error:
+        raise InvalidMetaProperties(f"{path}: {error}") from None
+
+
+def write(disk: Disk, path: str, properties: MetaProperties) -> None:
+    """Replace the file. The directory id must not be None."""
+    assert properties.directory_id is not None
+    cluster_id = properties.cluster_id.replace("=", "\\=").replace(":", "\\:")
+    lines = (
+        "#",
+        f"cluster.id={cluster_id}",
+        f"directory.id={uuid_text(properties.directory_id)}",
+        f"node.id={properties.node_id}",
+        "version=1",
+    )
+    disk.write_atomic(path, "".join(f"{line}\n" for line in lines).encode("latin-1"))

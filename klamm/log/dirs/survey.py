@@ -1,0 +1,259 @@
+"""What a start finds in the log directories. `Survey` only reads, so that the start can still be refused."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Container, Mapping
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from klamm.kproto.records import LOG_OVERHEAD
+from klamm.log.dirs import checkpoint
+from klamm.log.dirs.dir_checkpoints import METADATA_TOPIC
+from klamm.log.dirs.leftovers import (
+    FUTURE_SUFFIX,
+    STRAY_SUFFIX,
+    PartitionName,
+    begin_delete,
+    make_stray,
+    parse_name,
+    promote,
+    resume,
+    topic_id_of,
+)
+from klamm.log.dirs.log_dir import LogDir, LogDirError
+from klamm.log.segment.segment_names import LOG_SUFFIX, file_stem
+
+if TYPE_CHECKING:
+    from klamm.log.dirs.checkpoint import TopicPartition
+    from klamm.log.disk.disk import Disk
+
+_logger = logging.getLogger(__name__)
+
+_NOT_OURS: Final = (f"{METADATA_TOPIC}-0", "remote-log-index-cache")
+"""Other directories that Kafka has in a log directory."""
+REFILLING: Final = "klamm.refilling"
+"""A file in the new directory of a lost replica, until that is in sync. Kafka ignores it."""
+_FIRST_SEGMENT: Final = file_stem(0) + LOG_SUFFIX
+
+AssignedDirectory = Callable[[str, int, bytes | None], bytes | None]
+"""Maps (topic, partition, topic id in the directory or None) to the id of the log directory that the metadata has for
+this replica; None if the metadata has no such replica on this node.
+"""
+
+
+class DirectoryPlan(NamedTuple):
+    """What to load from one log directory."""
+
+    directory: LogDir
+    is_clean: bool
+    names: list[tuple[str, PartitionName]]
+    recovery_points: dict[TopicPartition, int]
+    log_starts: dict[TopicPartition, int]
+    high_watermarks: dict[TopicPartition, int]
+    cleaned: dict[TopicPartition, int]
+    unchecked: set[TopicPartition]
+    """Logs that the last shutdown did not close. They are read from their start."""
+
+
+class _Found(NamedTuple):
+    """A partition directory."""
+
+    plan: DirectoryPlan
+    name: str
+    parsed: PartitionName
+
+    @property
+    def key(self) -> TopicPartition:
+        return self.parsed.topic, self.parsed.partition
+
+    @property
+    def path(self) -> str:
+        return f"{self.plan.directory.path}/{self.name}"
+
+
+class Survey:
+    """The partition directories and checkpoints of a node. `prepare` then renames directories for the loading."""
+
+    def __init__(
+        self, directories: Mapping[LogDir, bool], ids: Mapping[str, bytes], assigned_directory: AssignedDirectory | None
+    ) -> None:
+        """`directories` says which were shut down cleanly, `ids` has their ids by path.
+
+        A directory that fails goes offline and has no plan. Raises LogDirError.
+        """
+        self.plans: list[DirectoryPlan] = []
+        self.assigned_directory = assigned_directory
+        self._ids = ids
+        self._moved: list[_Found] = []
+        """Unfinished moves into the directory that the metadata has for the replica."""
+        self._strays: dict[TopicPartition, list[_Found]] = {}
+        """Strays with records, of replicas that the metadata has on this node."""
+        self._emptied: list[_Found] = []
+        """Directories whose segments someone has removed."""
+        self._dropped: list[_Found] = []
+        self._others: list[_Found] = []
+        for directory, is_clean in directories.items():
+            try:
+                if directory.failure is None:
+                    self._read(directory, is_clean)
+            except OSError as error:
+                take_offline(directory, error)
+        self.plans = [plan for plan in self.plans if plan.directory.failure is None]
+        self._has_offline = len(self.plans) < len(directories)
+        self._returning = [found[0] for found in self._strays.values() if self._is_only_copy(found)]
+
+    @property
+    def present(self) -> set[TopicPartition]:
+        """The partitions that have a directory."""
+        keys = {parsed[:2] for plan in self.plans for _, parsed in plan.names if not parsed.suffix}
+        return keys | {found.key for found in (*self._moved, *self._returning)}
+
+    def _read(self, directory: LogDir, is_clean: bool) -> None:
+        disk = directory.disk
+        plan = DirectoryPlan(
+            directory,
+            is_clean,
+            [],
+            directory.read_checkpoint(checkpoint.RECOVERY_POINT),
+            directory.read_checkpoint(checkpoint.LOG_START_OFFSET),
+            directory.read_checkpoint(checkpoint.HIGH_WATERMARK),
+            directory.read_checkpoint(checkpoint.CLEANER_OFFSET),
+            set(),
+        )
+        self.plans.append(plan)
+        for name in disk.list_directory(directory.path):
+            path = f"{directory.path}/{name}"
+            if name in _NOT_OURS or not disk.is_directory(path):
+                continue
+            parsed = parse_name(name)
+            if parsed is None:
+                raise LogDirError(
+                    f"{path} is not a partition directory: move it elsewhere, a log directory must have no others"
+                )
+            if parsed.suffix:
+                self._add_suffixed(_Found(plan, name, parsed))
+            elif is_clean and plan.recovery_points.get(parsed[:2], 0) > 0 and not _has_segment(disk, path):
+                self._emptied.append(_Found(plan, name, parsed))
+            else:
+                plan.names.append((name, parsed))
+
+    def _add_suffixed(self, found: _Found) -> None:
+        directory, suffix = found.plan.directory, found.parsed.suffix
+        if suffix == FUTURE_SUFFIX and self.assigned_directory is not None:
+            if self._home_of(found) == self._ids[directory.path]:
+                self._moved.append(found)
+            else:
+                found.plan.names.append((found.name, found.parsed))
+            return
+        self._others.append(found)
+        if suffix == STRAY_SUFFIX:
+            try:
+                if self._home_of(found) is not None and has_records(directory.disk, found.path):
+                    self._strays.setdefault(found.key, []).append(found)
+            except OSError as error:
+                _logger.warning("cannot read %s: %s", found.path, error)
+
+    def _home_of(self, found: _Found) -> bytes | None:
+        """The log directory that the metadata has for a replica with this directory's topic id."""
+        topic_id = topic_id_of(found.plan.directory.disk, found.path)
+        if topic_id is None or self.assigned_directory is None:
+            return None
+        return self.assigned_directory(*found.key, topic_id)
+
+    def _is_only_copy(self, strays: list[_Found]) -> bool:
+        """Whether a stray has the only records of its partition. An offline directory may have others."""
+        first = strays[0]
+        if len(strays) > 1 or self._has_offline or any(found.key == first.key for found in self._moved):
+            return False
+        paths = [(plan.directory.disk, f"{plan.directory.path}/{first.key[0]}-{first.key[1]}") for plan in self.plans]
+        return not any(disk.is_directory(path) and has_records(disk, path) for disk, path in paths)
+
+    def drop_placeholders(self, keys: Container[TopicPartition]) -> None:
+        """Let `prepare` delete those of these partitions that were to be fetched again, and got no record.
+
+        Raises OSError.
+        """
+        for plan in self.plans:
+            disk = plan.directory.disk
+            for found in [_Found(plan, *each) for each in plan.names if each[1][:2] in keys and not each[1].suffix]:
+                if disk.exists(f"{found.path}/{REFILLING}") and not has_records(disk, found.path):
+                    plan.names.remove((found.name, found.parsed))
+                    self._dropped.append(found)
+
+    def had_records(self, key: TopicPartition) -> bool:
+        """Whether the checkpoints show that a partition without a directory had one, which may have had records."""
+        for plan in self.plans:
+            if plan.is_clean:
+                if plan.recovery_points.get(key, 0) > 0 or plan.high_watermarks.get(key, 0) > 0:
+                    return True
+            # After a crash the offset may be too low, and the entry may be that of a deleted topic with this name.
+            elif key in plan.high_watermarks and not any(found.key == key for found in self._others):
+                return True
+        return False
+
+    def prepare(self, delete_delay_ms: int) -> list[DirectoryPlan]:
+        """Continue what renames have begun, and take strays back. Returns what to load. Raises LogDirError."""
+        returning = {found.path for found in self._returning}
+        for found in self._others:
+            if found.path not in returning:
+                resume(found.plan.directory, found.name, found.parsed, delete_delay_ms)
+        dropped = {found.path for found in self._dropped}
+        for found in (*self._emptied, *self._dropped):
+            try:
+                if found.path in dropped:
+                    begin_delete(found.plan.directory, found.name, *found.key, delete_delay_ms)
+                else:
+                    make_stray(found.plan.directory, found.name, *found.key, "has lost its segments")
+            except OSError as error:
+                take_offline(found.plan.directory, error)
+        for found in self._moved:
+            self._take_place(found, "the metadata has the replica in this directory", delete_delay_ms)
+        for found in self._returning:
+            found.plan.unchecked.add(found.key)
+            self._take_place(found, "it has the only records of a replica of this node", delete_delay_ms)
+        return [plan for plan in self.plans if plan.directory.failure is None]
+
+    def _take_place(self, found: _Found, reason: str, delete_delay_ms: int) -> None:
+        """Replace the log of a replica by a directory with a suffix."""
+        topic, partition = found.key
+        old = f"{topic}-{partition}", PartitionName(topic, partition)
+        for other in self.plans:
+            if old in other.names:
+                try:
+                    begin_delete(other.directory, old[0], topic, partition, delete_delay_ms)
+                    other.names.remove(old)
+                except OSError as error:
+                    take_offline(other.directory, error)
+        try:
+            promote(found.plan.directory, found.name, found.parsed, reason)
+            found.plan.names.append(old)
+        except OSError as error:
+            take_offline(found.plan.directory, error)
+
+
+def _has_segment(disk: Disk, path: str) -> bool:
+    if disk.exists(f"{path}/{_FIRST_SEGMENT}"):
+        return True
+    return any(LOG_SUFFIX in name for name in disk.list_directory(path))  # also one that compaction is swapping in
+
+
+def has_records(disk: Disk, path: str) -> bool:
+    """Whether records were ever appended to the log in a partition directory. Raises OSError."""
+    names = [name for name in disk.list_directory(path) if LOG_SUFFIX in name]
+    if names != [_FIRST_SEGMENT]:
+        return bool(names)
+    file = disk.open(f"{path}/{_FIRST_SEGMENT}")
+    try:
+        return any(file.pread(LOG_OVERHEAD, 0))  # a preallocated segment has zeros instead of the length of a batch
+    finally:
+        file.close()
+
+
+def take_offline(directory: LogDir, error: OSError) -> None:
+    """Take a directory offline that could not be loaded completely. Raises LogDirError if no file descriptor was free.
+
+    The directory would stay online then, and its other partitions would start empty, without their checkpoints.
+    """
+    failure = directory.fail(error)
+    if directory.failure is None:
+        raise LogDirError(f"could not load the logs in {directory.path}: {failure.message}")

@@ -1,0 +1,432 @@
+"""The files of the log: the `Disk` protocol and the real disk.
+
+Only this module opens, reads, writes, syncs, renames and locks files. All others get a `Disk`, so that tests can use
+one that loses unsynced writes, tears them or fills up, and `--memory` one without files (`memory_disk.py`). Every
+failure is an `OSError`; nothing is retried here.
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import mmap
+import os
+import shutil
+import struct
+import sys
+from contextlib import suppress
+from typing import TYPE_CHECKING, Protocol
+
+from klamm.system.descriptors import DESCRIPTORS
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from klamm.log.disk.buffers import Buffer
+
+# struct flock: Linux has (type, whence, start, length, owner), macOS (start, length, owner, type, whence).
+_FLOCK = struct.Struct("qqihh" if sys.platform == "darwin" else "hhqqi4x")
+_FLOCK_TYPE_AT = 20 if sys.platform == "darwin" else 0
+_INT16 = struct.Struct("h")
+_UNSUPPORTED = frozenset({errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.ENOSYS})
+"""The errors of a system or file system that does not have an operation."""
+_UNKNOWN_SIZE_BYTES = 65536
+"""What is read at once of files in /proc, whose size is 0."""
+
+
+class File(Protocol):
+    """An open file. Positions and sizes are in bytes from the start; there is no cursor."""
+
+    @property
+    def path(self) -> str: ...
+
+    def size(self) -> int: ...
+
+    def pwrite(self, data: Buffer, position: int) -> None:
+        """Write all of `data` at `position`, extending the file as needed."""
+        ...
+
+    def pread(self, size: int, position: int) -> bytes:
+        """Up to `size` bytes from `position`; fewer only at the end of the file."""
+        ...
+
+    def truncate(self, size: int) -> None: ...
+
+    def preallocate(self, size: int) -> None:
+        """Extend the file to `size` with zeros, and reserve the space if the file system can."""
+        ...
+
+    def fsync(self) -> None: ...
+
+    def view(self) -> memoryview:
+        """A read-only view of the whole file, valid after `close` and after the file is removed.
+
+        The file must not be shortened later: touching a missing page of a mapping kills the process.
+        """
+        ...
+
+    def close(self) -> None: ...
+
+
+class Lock(Protocol):
+    """An exclusive lock on a file, held until `release`."""
+
+    def release(self) -> None: ...
+
+
+class LockedError(OSError):
+    """Another thread or process holds the lock."""
+
+
+class Disk(Protocol):
+    """A file system. Paths are absolute, and parents must exist unless a method says otherwise."""
+
+    @property
+    def is_memory(self) -> bool:
+        """Whether no call waits for a device, so that threads for writes and syncs would only add cost."""
+        ...
+
+    def open(self, path: str, *, create: bool = False) -> File:
+        """Open for reading and writing. `create` creates a missing file, and keeps the content of an existing one."""
+        ...
+
+    def exists(self, path: str) -> bool:
+        """Whether a file or directory has that name. Raises OSError if the disk cannot be read."""
+        ...
+
+    def is_directory(self, path: str) -> bool: ...
+
+    def size(self, path: str) -> int: ...
+
+    def modified_ms(self, path: str) -> int:
+        """When the file's content last changed, in ms since 1970; 0 if unknown."""
+        ...
+
+    def set_modified_ms(self, path: str, time_ms: int) -> None: ...
+
+    def list_directory(self, path: str) -> list[str]:
+        """The names in a directory, sorted."""
+        ...
+
+    def make_directory(self, path: str) -> None:
+        """Create a directory and its parents; it may exist."""
+        ...
+
+    def read(self, path: str) -> bytes: ...
+
+    def write_atomic(self, path: str, data: bytes) -> None:
+        """Replace a file: after a crash it has either the old or the new content. Syncs the file and its directory."""
+        ...
+
+    def protect(self, path: str) -> None:
+        """Make a file read-only, as Kafka does with its snapshots (mode 0400). Does not sync."""
+        ...
+
+    def rename(self, source: str, target: str) -> None:
+        """Move a file or directory within the file system, replacing an existing file. Does not sync: see
+        `fsync_directory`.
+        """
+        ...
+
+    def remove(self, path: str) -> None:
+        """Remove a file; it may be missing."""
+        ...
+
+    def remove_tree(self, path: str) -> None:
+        """Remove a directory and its content; it may be missing."""
+        ...
+
+    def fsync_directory(self, path: str) -> None: ...
+
+    def lock(self, path: str) -> Lock:
+        """Lock a file exclusively, creating it if it is missing. Raises `LockedError` at once if it is locked."""
+        ...
+
+    def space(self, path: str) -> tuple[int, int]:
+        """(total, usable) bytes of the file system with `path`."""
+        ...
+
+
+def write_all(fd: int, data: Buffer, position: int) -> None:
+    """Repeat pwrite until everything is written: the kernel may write only a part (signals, quotas, a nearly full
+    disk).
+    """
+    written = os.pwrite(fd, data, position)
+    size = len(data)
+    if written == size:
+        return
+    rest = memoryview(data).cast("B")
+    while written < size:
+        count = os.pwrite(fd, rest[written:], position + written)
+        if count == 0:
+            raise OSError(errno.EIO, "write returned 0 bytes")
+        written += count
+
+
+class RealFile:
+    """A file descriptor."""
+
+    __slots__ = ("_fd", "path")
+
+    def __init__(self, path: str, fd: int) -> None:
+        self.path = path
+        self._fd = fd
+
+    def size(self) -> int:
+        return os.fstat(self._fd).st_size
+
+    def pwrite(self, data: Buffer, position: int) -> None:
+        if os.pwrite(self._fd, data, position) != len(data):
+            write_all(self._fd, data, position)
+
+    def pread(self, size: int, position: int) -> bytes:
+        data = os.pread(self._fd, size, position)
+        if len(data) == size or not data:
+            return data
+        parts = [data]
+        have = len(data)
+        while have < size and (more := os.pread(self._fd, size - have, position + have)):
+            parts.append(more)
+            have += len(more)
+        return b"".join(parts)
+
+    def truncate(self, size: int) -> None:
+        os.ftruncate(self._fd, size)
+
+    def preallocate(self, size: int) -> None:
+        allocate = getattr(os, "posix_fallocate", None)  # macOS does not have it
+        if size > self.size() and not (allocate and _if_supported(allocate, self._fd, 0, size)):
+            os.ftruncate(self._fd, size)
+
+    def fsync(self) -> None:
+        _sync(self._fd)
+
+    def view(self) -> memoryview:
+        size = self.size()
+        if size == 0:
+            return memoryview(b"")
+        return memoryview(mmap.mmap(self._fd, size, prot=mmap.PROT_READ))
+
+    def close(self) -> None:
+        fd, self._fd = self._fd, -1
+        if fd >= 0:
+            DESCRIPTORS.close(fd)
+
+
+def _if_supported(operation: Callable[..., object], *arguments: object) -> bool:
+    """Call `operation`; False if the system or the file system does not have it."""
+    try:
+        operation(*arguments)
+    except OSError as error:
+        if error.errno not in _UNSUPPORTED:
+            raise
+        return False
+    return True
+
+
+def _sync(fd: int) -> None:
+    """On macOS, fsync leaves the data in the drive's cache; F_FULLFSYNC flushes that too."""
+    full = getattr(fcntl, "F_FULLFSYNC", None)
+    if full is None or not _if_supported(fcntl.fcntl, fd, full):
+        os.fsync(fd)
+
+
+def _set_lock(fd: int, *, is_locked: bool) -> None:
+    """Take or release a lock that conflicts with the JVM's POSIX lock, and belongs to the open file.
+
+    A POSIX lock belongs to the process, which loses it when it closes any descriptor of the file, as a test does that
+    copies its data directory. So it is only the fallback. On macOS and the BSDs `flock` conflicts with POSIX locks; on
+    Linux it does not.
+    """
+    how = fcntl.LOCK_EX | fcntl.LOCK_NB if is_locked else fcntl.LOCK_UN
+    if sys.platform == "linux":
+        request = _whole_file(fcntl.F_WRLCK if is_locked else fcntl.F_UNLCK)
+        is_done = hasattr(fcntl, "F_OFD_SETLK") and _if_supported(fcntl.fcntl, fd, fcntl.F_OFD_SETLK, request)
+    else:
+        is_done = _if_supported(fcntl.flock, fd, how)
+    if not is_done:
+        fcntl.lockf(fd, how)
+
+
+def _whole_file(lock_type: int) -> bytes:
+    """A `struct flock`."""
+    request = bytearray(_FLOCK.size)
+    _INT16.pack_into(request, _FLOCK_TYPE_AT, lock_type)
+    return bytes(request)
+
+
+class _RealLock:
+    def __init__(self, path: str, fd: int, held: set[str]) -> None:
+        self._path = path
+        self._fd = fd
+        self._held = held
+
+    def release(self) -> None:
+        fd, self._fd = self._fd, -1
+        if fd >= 0:
+            with suppress(OSError):
+                _set_lock(fd, is_locked=False)  # closing is not enough if a forked child shares the open file
+            DESCRIPTORS.close(fd)
+            self._held.discard(self._path)
+
+
+class RealDisk:
+    """The operating system's files."""
+
+    # Where only the process can own a lock, a second attempt of this process must fail before it opens the file.
+    _locked: set[str] = set()
+
+    is_memory = False
+
+    def open(self, path: str, *, create: bool = False) -> RealFile:
+        return RealFile(path, DESCRIPTORS.open(path, os.O_RDWR | (os.O_CREAT if create else 0)))
+
+    def exists(self, path: str) -> bool:
+        try:
+            os.lstat(path)
+        except (FileNotFoundError, NotADirectoryError):
+            return False
+        return True
+
+    def is_directory(self, path: str) -> bool:
+        return os.path.isdir(path)
+
+    def size(self, path: str) -> int:
+        return os.stat(path).st_size
+
+    def modified_ms(self, path: str) -> int:
+        return os.stat(path).st_mtime_ns // 1_000_000
+
+    def set_modified_ms(self, path: str, time_ms: int) -> None:
+        os.utime(path, ns=(time_ms * 1_000_000,) * 2)
+
+    def list_directory(self, path: str) -> list[str]:
+        return sorted(DESCRIPTORS.use(lambda: os.listdir(path)))
+
+    def make_directory(self, path: str) -> None:
+        os.makedirs(path, exist_ok=True)
+
+    def read(self, path: str) -> bytes:
+        fd = DESCRIPTORS.open(path, os.O_RDONLY)
+        try:
+            size = os.fstat(fd).st_size or _UNKNOWN_SIZE_BYTES
+            parts = [os.read(fd, size)]
+            while len(parts[-1]) < size and parts[-1]:
+                size -= len(parts[-1])
+                parts.append(os.read(fd, size))
+        finally:
+            DESCRIPTORS.close(fd)
+        return b"".join(parts)
+
+    def write_atomic(self, path: str, data: bytes) -> None:
+        temporary = path + ".tmp"
+        fd = DESCRIPTORS.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
+        try:
+            write_all(fd, data, 0)
+            _sync(fd)
+        finally:
+            DESCRIPTORS.close(fd)
+        os.replace(temporary, path)
+        self.fsync_directory(os.path.dirname(path))
+
+    def protect(self, path: str) -> None:
+        os.chmod(path, 0o400)
+
+    def rename(self, source: str, target: str) -> None:
+        os.rename(source, target)
+
+    def remove(self, path: str) -> None:
+        try:
+            os.unlink(path)
+        except FileNotFoundError:
+            pass
+        except PermissionError:
+            if not os.path.isfile(path):
+                raise
+            os.chmod(path, 0o600)  # a drive of Windows does not remove a file that `protect` has made read-only
+            os.unlink(path)
+
+    def remove_tree(self, path: str) -> None:
+        try:
+            DESCRIPTORS.use(lambda: shutil.rmtree(path))
+        except FileNotFoundError:
+            pass
+
+    def fsync_directory(self, path: str) -> None:
+        fd = DESCRIPTORS.open(path, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            _if_supported(_sync, fd)  # the shared folders of virtual machines cannot sync a directory
+        finally:
+            DESCRIPTORS.close(fd)
+
+    def lock(self, path: str) -> Lock:
+        path = os.path.realpath(path)
+        if path in self._locked:
+            raise LockedError(errno.EWOULDBLOCK, "already locked by this process", path)
+        fd = DESCRIPTORS.open(path, os.O_RDWR | os.O_CREAT)
+        try:
+            _set_lock(fd, is_locked=True)
+        except OSError as error:
+            DESCRIPTORS.close(fd)
+            if error.errno in (errno.EACCES, errno.EAGAIN):
+                raise LockedError(error.errno, "locked by another process", path) from None
+            raise
+        DESCRIPTORS.reserve()  # a node starts to work with files
+        self._locked.add(path)
+        return _RealLock(path, fd, self._locked)
+
+    def space(self, path: str) -> tuple[int, int]:
+        stat = os.statvfs(path)
+        return stat.f_blocks * stat.f_frsize, stat.f_bavail * stat.f_frsize
+
+
+class ReadOnlyDisk(RealDisk):
+    """The operating system's files, without any changes: nothing is created, written, renamed or locked."""
+
+    def open(self, path: str, *, create: bool = False) -> RealFile:
+        """Open for reading only; `create` fails."""
+        if create:
+            raise _read_only(path)
+        return RealFile(path, os.open(path, os.O_RDONLY | os.O_CLOEXEC))
+
+    def make_directory(self, path: str) -> None:
+        raise _read_only(path)
+
+    def write_atomic(self, path: str, data: bytes) -> None:
+        raise _read_only(path)
+
+    def protect(self, path: str) -> None:
+        raise _read_only(path)
+
+    def rename(self, source: str, target: str) -> None:
+        raise _read_only(source)
+
+    def set_modified_ms(self, path: str, time_ms: int) -> None:
+        raise _read_only(path)
+
+    def remove(self, path: str) -> None:
+        raise _read_only(path)
+
+    def remove_tree(self, path: str) -> None:
+        raise _read_only(path)
+
+    def fsync_directory(self, path: str) -> None:
+        raise _read_only(path)
+
+    def lock(self, path: str) -> Lock:
+        raise _read_only(path)
+
+    def is_locked(self, path: str) -> bool:
+        """Whether another process holds the lock on that file. Does not take the lock, so that no other process is
+        refused.
+        """
+        fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            response = fcntl.fcntl(fd, fcntl.F_GETLK, _whole_file(fcntl.F_WRLCK))  # the conflicting lock
+            return bool(_INT16.unpack_from(response, _FLOCK_TYPE_AT)[0] != fcntl.F_UNLCK)
+        finally:
+            os.close(fd)
+
+
+def _read_only(path: str) -> OSError:
+    return OSError(errno.EROFS, "opened read-only", path)

@@ -1,0 +1,347 @@
+"""A file system in memory that fails like real ones, for tests: it loses power, fills up, returns errors, flips bits.
+
+Its behaviour depends only on the seed and the order of the calls. A power cut loses, keeps or tears unsynced writes
+(`unsynced.py`). Everything else behaves like `disk.RealDisk`. Safe to use from several threads.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import threading
+from collections.abc import Callable
+from typing import Final
+
+from klamm.log.disk.buffers import Buffer
+from klamm.log.disk.disk import File, Lock, LockedError
+from klamm.log.disk.disk_faults import DiskFaults, Operation, os_error
+from klamm.log.disk.unsynced import DirectoryNode, FileNode, Names, Node
+from klamm.runtime.seams import SeededEntropy
+
+_SPACE: Final = 1 << 40
+
+
+class FaultyDisk(DiskFaults):
+    """A `Disk` with faults. Without any, it keeps everything until the power is cut.
+
+    `sector_bytes` is the unit that the device writes as a whole (512 or 4096). With `is_ordered`, names and sizes reach
+    the disk in the order of the calls, and syncing a file syncs its name, as with the journals of XFS and ext4;
+    otherwise only what POSIX guarantees.
+    """
+
+    is_memory = False
+
+    def __init__(
+        self,
+        seed: int = 0,
+        *,
+        sector_bytes: int = 512,
+        is_ordered: bool = False,
+        sleep: Callable[[float], object] | None = None,
+    ) -> None:
+        super().__init__(sleep)
+        self.sector_bytes = sector_bytes
+        self._entropy = SeededEntropy(seed)
+        self._names = Names(is_ordered=is_ordered)
+        self._locked: set[str] = set()
+        self._life = 0
+        self._mutex = threading.RLock()
+
+    # -- data loss --
+
+    def flip_bit(self, path: str, bit: int | None = None) -> int:
+        """Flip a bit of a stored file, by default a random one, also on the disk; returns its number."""
+        with self._mutex:
+            node = self._file(path)
+            bit = self._entropy.randrange(len(node.data) * 8) if bit is None else bit
+            node.sync()
+            image = bytearray(node.data)
+            image[bit // 8] ^= 1 << bit % 8
+            node.settle(bytes(image))
+            return bit
+
+    def power_cut(self) -> None:
+        """The machine stops and restarts: unsynced writes are lost, kept or torn, and open files are closed."""
+        with self._mutex:
+            self.process_kill()
+            self._until_cut = -1
+            self._names.settle(self._entropy)
+            for node in self._names.files():
+                node.settle(node.after_cut(self._entropy, self.sector_bytes, is_ordered=self._names.is_ordered))
+
+    def process_kill(self) -> None:
+        """The process ends, but not the machine: locks are released and files closed, and all writes are kept."""
+        with self._mutex:
+            self._life += 1
+            self._locked.clear()
+
+    def is_synced(self, path: str) -> bool:
+        """Whether the bytes of a file are on the disk; its name may not be."""
+        with self._mutex:
+            node = self._file(path)
+            return not node.changes and not node.is_diverged
+
+    @property
+    def used_bytes(self) -> int:
+        """The bytes of all files with a name."""
+        return sum(len(node.data) for node in self._names.files())
+
+    # -- paths --
+
+    def _node(self, path: str) -> Node | None:
+        node: Node | None = self._names.root
+        for name in path.split("/"):
+            if not name:
+                continue
+            if not isinstance(node, DirectoryNode):
+                return None
+            node = node.names.get(name)
+        return node
+
+    def _file(self, path: str) -> FileNode:
+        node = self._node(path)
+        if isinstance(node, FileNode):
+            return node
+        raise os_error(errno.ENOENT if node is None else errno.EISDIR, path)
+
+    def _directory(self, path: str) -> DirectoryNode:
+        node = self._node(path)
+        if isinstance(node, DirectoryNode):
+            return node
+        raise os_error(errno.ENOENT if node is None else errno.ENOTDIR, path)
+
+    def _place(self, path: str) -> tuple[DirectoryNode, str]:
+        """The directory of a path, which must exist, and its name there."""
+        parent, _, name = path.rstrip("/").rpartition("/")
+        return self._directory(parent), name
+
+    # -- the disk --
+
+    def open(self, path: str, *, create: bool = False) -> File:
+        with self._mutex:
+            node = self._node(path)
+            if node is None and create:
+                self.enter("create", path)
+                directory, name = self._place(path)
+                fresh = FileNode()
+                self._names.change((directory, name, fresh))
+                return FaultyFile(self, path, fresh)
+            self.enter("open", path)
+            return FaultyFile(self, path, self._file(path))
+
+    def exists(self, path: str) -> bool:
+        with self._mutex:
+            self.enter("list", path)
+            return self._node(path) is not None
+
+    def is_directory(self, path: str) -> bool:
+        with self._mutex:
+            return isinstance(self._node(path), DirectoryNode)
+
+    def size(self, path: str) -> int:
+        with self._mutex:
+            self.enter("list", path)
+            return len(self._file(path).data)
+
+    def modified_ms(self, path: str) -> int:
+        with self._mutex:
+            return self._file(path).modified_ms
+
+    def set_modified_ms(self, path: str, time_ms: int) -> None:
+        with self._mutex:
+            self._file(path).modified_ms = time_ms
+
+    def list_directory(self, path: str) -> list[str]:
+        with self._mutex:
+            self.enter("list", path)
+            return sorted(self._directory(path).names)
+
+    def make_directory(self, path: str) -> None:
+        with self._mutex:
+            at = ""
+            for name in path.strip("/").split("/"):
+                parent, at = self._directory(at), f"{at}/{name}"
+                if self._node(at) is None:
+                    self.enter("make_directory", at)
+                    self._names.change((parent, name, DirectoryNode()))
+            self._directory(path)
+
+    def read(self, path: str) -> bytes:
+        file = self.open(path)
+        try:
+            return file.pread(file.size(), 0)
+        finally:
+            file.close()
+
+    def write_atomic(self, path: str, data: bytes) -> None:
+        temporary = path + ".tmp"
+        file = self.open(temporary, create=True)
+        try:
+            file.truncate(0)
+            file.pwrite(data, 0)
+            file.fsync()
+        finally:
+            file.close()
+        self.rename(temporary, path)
+        self.fsync_directory(os.path.dirname(path))
+
+    def protect(self, path: str) -> None:
+        self.size(path)
+
+    def rename(self, source: str, target: str) -> None:
+        with self._mutex:
+            self.enter("rename", source)
+            node, replaced = self._node(source), self._node(target)
+            if node is None:
+                raise os_error(errno.ENOENT, source)
+            if isinstance(replaced, DirectoryNode) and replaced.names and replaced is not node:
+                raise os_error(errno.ENOTEMPTY, target)
+            if node is not replaced:
+                self._names.change((*self._place(source), None), (*self._place(target), node))
+
+    def remove(self, path: str) -> None:
+        with self._mutex:
+            if self._node(path) is not None:
+                self.enter("remove", path)
+                self._file(path)
+                self._names.change((*self._place(path), None))
+
+    def remove_tree(self, path: str) -> None:
+        with self._mutex:
+            node = self._node(path)
+            for name in sorted(node.names) if isinstance(node, DirectoryNode) else ():
+                if self.is_directory(f"{path}/{name}"):
+                    self.remove_tree(f"{path}/{name}")
+                else:
+                    self.remove(f"{path}/{name}")
+            if node is not None:
+                self.enter("remove", path)
+                self._names.change((*self._place(path), None))
+
+    def fsync_directory(self, path: str) -> None:
+        with self._mutex:
+            self.enter("fsync_directory", path)
+            directory = self._directory(path)
+        self.wait()
+        with self._mutex:
+            self._names.sync_directory(directory)
+
+    def lock(self, path: str) -> Lock:
+        with self._mutex:
+            if path in self._locked:
+                raise LockedError(errno.EWOULDBLOCK, "already locked", path)
+            self.open(path, create=True)
+            self._locked.add(path)
+            return _FaultyLock(path, self._locked)
+
+    def space(self, path: str) -> tuple[int, int]:
+        with self._mutex:
+            self.enter("list", path)
+            total = _SPACE if self.capacity_bytes is None else self.capacity_bytes
+            return total, max(0, total - self.used_bytes)
+
+
+class FaultyFile:
+    """An open file of a `FaultyDisk`, until the process ends or the power is cut."""
+
+    __slots__ = ("_disk", "_life", "_node", "path")
+
+    def __init__(self, disk: FaultyDisk, path: str, node: FileNode) -> None:
+        self._disk, self.path, self._node = disk, path, node
+        self._life = disk._life
+
+    def _begin(self, operation: Operation) -> FileNode:
+        if self._life != self._disk._life:
+            raise os_error(errno.EBADF, self.path)
+        self._disk.enter(operation, self.path)
+        return self._node
+
+    def size(self) -> int:
+        with self._disk._mutex:
+            return len(self._begin("list").data)
+
+    def pwrite(self, data: Buffer, position: int) -> None:
+        disk = self._disk
+        with disk._mutex:
+            node = self._begin("write")
+            size, error = len(data), 0
+            fault = disk.fault("write", self.path)
+            if fault is not None:
+                size, error = min(size, fault.after_bytes), fault.error
+            growth = position + size - len(node.data)
+            if disk.capacity_bytes is not None and growth > 0:
+                missing = disk.used_bytes + growth - disk.capacity_bytes
+                if missing > 0:
+                    size, error = max(0, size - min(missing, growth)), error or errno.ENOSPC
+            if size:
+                node.write(memoryview(data)[:size], position)
+            if error:
+                raise os_error(error, self.path)
+
+    def pread(self, size: int, position: int) -> bytes:
+        with self._disk._mutex:
+            node = self._begin("read")
+            return self._read(bytes(memoryview(node.data)[position : position + size]))
+
+    def _read(self, data: bytes) -> bytes:
+        fault = self._disk.fault("read", self.path)
+        if fault is None or (fault.error == 0 and not data):
+            return data
+        if fault.error:
+            raise os_error(fault.error, self.path)
+        bit = self._disk._entropy.randrange(len(data) * 8)
+        wrong = bytearray(data)
+        wrong[bit // 8] ^= 1 << bit % 8
+        return bytes(wrong)
+
+    def truncate(self, size: int) -> None:
+        with self._disk._mutex:
+            node = self._begin("truncate")
+            if size != len(node.data):
+                node.resize(size)
+
+    def preallocate(self, size: int) -> None:
+        disk = self._disk
+        with disk._mutex:
+            node = self._begin("truncate")
+            growth = size - len(node.data)
+            if growth > 0:
+                if disk.capacity_bytes is not None and disk.used_bytes + growth > disk.capacity_bytes:
+                    raise os_error(errno.ENOSPC, self.path)
+                node.resize(size)
+
+    def fsync(self) -> None:
+        disk = self._disk
+        with disk._mutex:
+            self._begin("fsync")
+            fault = disk.fault("fsync", self.path)
+            seen = len(self._node.changes)
+        disk.wait()
+        with disk._mutex:
+            if self._life != disk._life:
+                raise os_error(errno.EBADF, self.path)
+            if fault is not None:
+                self._node.fail_sync(disk._entropy, disk.sector_bytes)
+                raise os_error(fault.error, self.path)
+            # Writes of other threads while the sync ran are not part of it.
+            self._node.sync(seen)
+            disk._names.sync_file(self._node)
+
+    def view(self) -> memoryview:
+        with self._disk._mutex:
+            node = self._begin("read")
+            if node.frozen is None:
+                node.frozen = bytes(node.data)
+            return memoryview(self._read(node.frozen))
+
+    def close(self) -> None:
+        pass
+
+
+class _FaultyLock:
+    def __init__(self, path: str, held: set[str]) -> None:
+        self._path = path
+        self._held = held
+
+    def release(self) -> None:
+        self._held.discard(self._path)

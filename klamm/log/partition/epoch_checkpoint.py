@@ -1,0 +1,150 @@
+"""The leader epochs of one log and their start offsets (`leader-epoch-checkpoint`).
+
+Both epochs and start offsets are strictly increasing. The file is written at flushes, rolls, truncations and at the
+close (`unwritten`). After a crash it may be outdated, even by a truncation: its entries from the recovery point on
+count only if the batches confirm them (`doubt_from`, `confirm`).
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from typing import Final
+
+from klamm.log.dirs.checkpoint import INT32, INT64, MalformedCheckpoint, checkpoint_lines, number
+
+FILE: Final = "leader-epoch-checkpoint"
+UNDEFINED_EPOCH: Final = -1
+UNDEFINED_OFFSET: Final = -1
+
+
+class LeaderEpochs:
+    """The (epoch, start offset) entries in memory."""
+
+    __slots__ = ("_doubted", "_epochs", "_starts", "dirty")
+
+    def __init__(self, entries: list[tuple[int, int]] | None = None) -> None:
+        self._epochs = [epoch for epoch, _ in entries or ()]
+        self._starts = [start for _, start in entries or ()]
+        self._doubted: list[tuple[int, int]] = []
+        self.dirty = False
+
+    @classmethod
+    def decode(cls, data: bytes, path: str = FILE) -> LeaderEpochs:
+        """Parse the content of the file. Raises MalformedCheckpoint."""
+        entries = []
+        for words in checkpoint_lines(data, path):
+            if len(words) != 2:
+                raise MalformedCheckpoint(f"{path} has the invalid entry {' '.join(words)[:80]!r}")
+            entry = number(words[0], INT32, path), number(words[1], INT64, path)
+            if min(entry) < 0:
+                raise MalformedCheckpoint(f"{path} has the invalid epoch {entry[0]} at offset {entry[1]}")
+            entries.append(entry)
+        epochs = cls([])
+        for epoch, start in entries:
+            epochs.assign(epoch, start)
+        epochs.dirty = epochs.entries() != entries
+        return epochs
+
+    def encode(self) -> bytes:
+        lines = [f"{epoch} {start}\n" for epoch, start in self.entries()]
+        return f"0\n{len(lines)}\n{''.join(lines)}".encode()
+
+    def entries(self) -> list[tuple[int, int]]:
+        """(epoch, start offset), oldest first."""
+        return list(zip(self._epochs, self._starts, strict=True))
+
+    @property
+    def latest_epoch(self) -> int:
+        """The newest epoch; -1 if there is none."""
+        return self._epochs[-1] if self._epochs else UNDEFINED_EPOCH
+
+    @property
+    def earliest(self) -> tuple[int, int] | None:
+        """The oldest (epoch, start offset)."""
+        return (self._epochs[0], self._starts[0]) if self._epochs else None
+
+    def assign(self, epoch: int, start_offset: int) -> None:
+        """Epoch `epoch` begins at `start_offset`. Conflicting entries are removed, as in Kafka."""
+        if epoch < 0:
+            return
+        if self._epochs and epoch == self._epochs[-1] and start_offset >= self._starts[-1]:
+            return
+        while self._epochs and (self._epochs[-1] >= epoch or self._starts[-1] >= start_offset):
+            self._epochs.pop()
+            self._starts.pop()
+        self._epochs.append(epoch)
+        self._starts.append(start_offset)
+        self.dirty = True
+
+    def doubt_from(self, offset: int) -> None:
+        """Set the epochs aside that begin at `offset` or later, until batches confirm them."""
+        self._doubted = [entry for entry in self.entries() if entry[1] >= offset]
+        self.truncate_from_end(offset)
+
+    def confirm(self, epoch: int, offset: int, end_offset: int) -> None:
+        """The first batch of a newer `epoch` is at `offset`, and the batch before it ends at `end_offset`.
+
+        Compaction may have removed the first batches of this epoch, and all batches of others before it. Then only the
+        entries that were set aside have their start offsets. They are used only if they contain this epoch; otherwise
+        they are older than it.
+        """
+        between = [entry for entry in self._doubted if entry[0] <= epoch and end_offset <= entry[1] <= offset]
+        if between and between[-1][0] == epoch:
+            for known, start in between:
+                self.assign(known, start)
+        else:
+            self._doubted.clear()
+            self.assign(epoch, offset)
+
+    def end_offset_for(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
+        """(the largest known epoch up to `epoch`, its end offset), as in KIP-279.
+
+        (-1, -1) for an epoch after the latest; an epoch before the earliest ends where the earliest begins.
+        """
+        if epoch == UNDEFINED_EPOCH or not self._epochs or epoch > self._epochs[-1]:
+            return UNDEFINED_EPOCH, UNDEFINED_OFFSET
+        if epoch == self._epochs[-1]:
+            return epoch, log_end_offset
+        after = bisect_right(self._epochs, epoch)
+        return (self._epochs[after - 1] if after else epoch), self._starts[after]
+
+    def epoch_for(self, offset: int) -> int:
+        """The epoch of the record at `offset`; -1 if it is not known."""
+        after = bisect_right(self._starts, offset)
+        return self._epochs[after - 1] if after else UNDEFINED_EPOCH
+
+    def truncate_from_end(self, end_offset: int) -> None:
+        """Remove the epochs that begin at `end_offset` or above."""
+        keep = bisect_left(self._starts, end_offset)
+        if keep < len(self._starts):
+            del self._epochs[keep:], self._starts[keep:]
+            self.dirty = True
+
+    def truncate_from_start(self, start_offset: int) -> None:
+        """Remove the epochs that end at `start_offset` or below. The next one begins there from now on."""
+        after = bisect_right(self._starts, start_offset)
+        if after > 1 or (after and self._starts[0] != start_offset):
+            del self._epochs[: after - 1], self._starts[: after - 1]
+            self._starts[0] = start_offset
+            self.dirty = True
+
+    def clear(self) -> None:
+        self._epochs.clear()
+        self._starts.clear()
+        self.dirty = True
+
+    def replace_by(self, other: LeaderEpochs) -> None:
+        """Copy the epochs of another log."""
+        self._epochs, self._starts = other._epochs.copy(), other._starts.copy()
+        self.dirty = True
+
+    def mark_unwritten(self) -> None:
+        """The file must be written again."""
+        self.dirty = True
+
+    def unwritten(self) -> bytes | None:
+        """The content of the file if it must be written, and marks it as written; else None."""
+        if not self.dirty:
+            return None
+        self.dirty = False
+        return self.encode()

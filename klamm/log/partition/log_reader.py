@@ -1,0 +1,124 @@
+"""Reading a log: finds the batches for an offset, and the aborted transactions among them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.log.partition.partition_log import PartitionLog
+    from klamm.log.segment.segment import LogSegment
+    from klamm.log.segment.segments import Segments
+    from klamm.log.segment.txn_index import AbortedTxn
+
+_POSITIONS_KEPT: Final = 64
+
+
+class FetchData(NamedTuple):
+    """Whole batches as they are in the log, from the one with the requested offset.
+
+    `data` is a view of a mapped file or a copy. `aborted` lists the aborted transactions in it, if requested.
+    """
+
+    data: bytes | bytearray | memoryview
+    aborted: list[AbortedTxn] | None = None
+
+
+EMPTY: Final = FetchData(b"")
+
+
+class LogReader:
+    """Finds batches, and caches the positions where reads ended: most reads continue at one of them."""
+
+    __slots__ = ("_positions", "_segments")
+
+    def __init__(self, segments: Segments) -> None:
+        self._segments = segments
+        self._positions: dict[int, tuple[LogSegment, int]] = {}
+
+    def read(
+        self,
+        log: PartitionLog,
+        offset: int,
+        max_bytes: int,
+        min_one: bool,
+        end_offset: int,
+        aborted: bool,
+        copied: bool,
+        is_cut: bool,
+    ) -> FetchData:
+        """See `PartitionLog.read`. Raises OSError, and KafkaError: CORRUPT_MESSAGE."""
+        found = self.position_of(offset)
+        if found is None:
+            return EMPTY
+        segment, position = found
+        end = segment.written_size
+        if end_offset < log.log_end_offset:
+            bound = self.position_of(end_offset)
+            if bound is not None and bound[0] is segment:
+                end = bound[1]
+        limit, rest = position + max_bytes, 0
+        if end > limit:
+            end = segment.boundary(position, limit)
+            if is_cut and end > position:
+                rest = limit - end
+            elif end == position:
+                if not min_one:
+                    return EMPTY
+                end = position + segment.batch_size_at(position)
+        if end <= position:
+            return EMPTY
+        if end < segment.written_size:
+            self._remember(segment.base_offset_at(end), segment, end)
+        elif segment is log.active_segment:
+            self._remember(log.log_end_offset, segment, end)
+        size = end - position + rest
+        data = segment.peek(position, size) if copied else segment.lend(position, size)
+        if not aborted:
+            return FetchData(data)
+        return FetchData(data, self._aborted(log, segment, offset, end))
+
+    def position_of(self, offset: int) -> tuple[LogSegment, int] | None:
+        """Segment and position of the first batch with `offset` or a later one; None at the end of the log.
+
+        Raises KafkaError: CORRUPT_MESSAGE.
+        """
+        known = self._positions.get(offset)
+        if known is not None and known[1] < known[0].size:
+            return known
+        segment: LogSegment | None = self._segments.floor(offset)
+        while segment is not None:
+            batch = segment.find(offset, segment.written_size, is_read=True)
+            following = self._segments.after(segment)
+            # A batch in the range of the next segment is in a file with a wrong name. A reader that got it would skip
+            # the batches before it.
+            if batch is not None and (following is None or batch[2] < following.base_offset):
+                self._remember(offset, segment, batch[0])
+                return segment, batch[0]
+            segment = following
+        return None
+
+    def _remember(self, offset: int, segment: LogSegment, position: int) -> None:
+        positions = self._positions
+        if len(positions) >= _POSITIONS_KEPT:
+            positions.clear()
+        positions[offset] = (segment, position)
+
+    def forget_positions(self) -> None:
+        """Positions have changed: the log was truncated, or its segments were replaced or removed."""
+        self._positions.clear()
+
+    def _aborted(self, log: PartitionLog, segment: LogSegment, offset: int, end: int) -> list[AbortedTxn]:
+        """Aborted transactions from `offset` to the position `end`, and as in Kafka some shortly after."""
+        upper_bound = segment.upper_bound(end)
+        if upper_bound is None:
+            following = self._segments.after(segment)
+            upper_bound = following.base_offset if following is not None else log.log_end_offset
+        found: list[AbortedTxn] = []
+        at: LogSegment | None = segment
+        while at is not None:
+            rows, is_complete = at.txn_index.collect(offset, upper_bound)
+            found += rows
+            if is_complete:
+                break
+            at = self._segments.after(at)
+        return found

@@ -1,0 +1,384 @@
+"""Opens a log, after a clean shutdown or a crash.
+
+After a clean shutdown, files are used as they are, and indexes are checked when first used. Otherwise everything from
+the recovery point on is read: the log ends at the first batch that is incomplete, damaged or out of order, and its
+indexes, epochs and producers are rebuilt from the batches. Everything below the recovery point was synced.
+docs/recovery.md explains where Kafka handles damage differently, and why.
+"""
+
+from __future__ import annotations
+
+import errno
+import logging
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from klamm.log.dirs import checkpoint
+from klamm.log.partition import epoch_checkpoint, partition_metadata
+from klamm.log.partition.epoch_checkpoint import LeaderEpochs
+from klamm.log.partition.partition_log import PartitionLog
+from klamm.log.partition.swap import finish_swaps
+from klamm.log.partition.valid_part import read_valid_part
+from klamm.log.producers.producer_replay import Snapshots, check_txn_index, load_producers
+from klamm.log.producers.producer_state import ProducerState
+from klamm.log.segment.segment import LogSegment, ValidPart
+from klamm.log.segment.segment_names import (
+    DELETED_SUFFIX,
+    LOG_SUFFIX,
+    OFFSET_INDEX_SUFFIX,
+    TIME_INDEX_SUFFIX,
+    TXN_INDEX_SUFFIX,
+    file_stem,
+)
+from klamm.log.segment.segments import Segments
+
+if TYPE_CHECKING:
+    from klamm.log.dirs.log_dir import LogDir
+    from klamm.log.disk.disk import Disk
+    from klamm.log.log_config import LogConfig
+
+_logger = logging.getLogger(__name__)
+
+_COPY_BYTES: Final = 1 << 20
+_INDEX_SUFFIXES: Final = (OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
+_LEFTOVERS: Final = (DELETED_SUFFIX, ".cleaned", ".tmp")
+_SNAPSHOT_BEING_DELETED: Final = ".checkpoint.deleted"
+"""A snapshot of the metadata log, which has its own recovery."""
+
+
+class MisplacedSegment(OSError):
+    """A segment with valid batches that belong below it. The file has a wrong name, so it must not be truncated."""
+
+
+def open_log(
+    log_dir: LogDir,
+    directory: str,
+    topic: str,
+    partition: int,
+    config: LogConfig,
+    *,
+    topic_id: bytes | None = None,
+    stored_topic_id: bytes | None = None,
+    is_clean: bool = False,
+    recovery_point: int = 0,
+    log_start_offset: int = 0,
+    high_watermark: int = 0,
+    cleaned_offset: int = 0,
+    obsolete: set[str] | None = None,
+) -> PartitionLog:
+    """Open the log in `directory` (a path), and create it if it is missing. Raises OSError, InconsistentTopicId.
+
+    `is_clean`: the last shutdown was clean. The offsets are those of the checkpoints, 0 if there are none; records
+    below `cleaned_offset` were compacted. If `partition.metadata` is missing, `topic_id` is written to it on the
+    flusher; otherwise it must match. `stored_topic_id` is that of the file, if the caller has read it. `obsolete` gets
+    the paths of producer snapshots, for the caller to remove.
+    """
+    disk = log_dir.disk
+    if stored_topic_id is None:
+        disk.make_directory(directory)
+        stored_topic_id = partition_metadata.read_topic_id(disk, f"{directory}/{partition_metadata.FILE}")
+    now_ms = log_dir.clock.time_ms()
+    forget_before_ms = now_ms - log_dir.producer_id_expiration_ms
+    offsets = recovery_point, log_start_offset, cleaned_offset
+    found = _load(disk, directory, config, is_clean, *offsets, now_ms, forget_before_ms, obsolete)
+    segments = found.segments
+    is_new = found.end_offset == segments[0].base_offset
+    log = PartitionLog(
+        log_dir,
+        directory,
+        topic,
+        partition,
+        stored_topic_id,
+        config,
+        Segments(segments),
+        epochs=found.epochs,
+        producers=found.producers,
+        log_start_offset=found.start_offset,
+        log_end_offset=found.end_offset,
+        recovery_point=found.end_offset if is_clean else max(found.start_offset, min(recovery_point, found.end_offset)),
+        snapshot_offset=found.snapshot_offset,
+        # After a crash it is not known which names are synced, nor whether removed files stay removed.
+        has_new_files=is_new or not is_clean,
+    )
+    log.update_high_watermark(high_watermark)
+    log.producers.prune()
+    if topic_id is not None:
+        log.assign_topic_id(topic_id)
+    for segment in segments:
+        segment.close()  # most logs are idle, and a file is reopened when it is needed
+    return log
+
+
+class _Found(NamedTuple):
+    """The content of a directory. `snapshot_offset` is that of the newest producer snapshot, or the log's start."""
+
+    segments: list[LogSegment]
+    epochs: LeaderEpochs
+    producers: ProducerState
+    start_offset: int
+    end_offset: int
+    snapshot_offset: int
+
+
+def _load(
+    disk: Disk,
+    directory: str,
+    config: LogConfig,
+    is_clean: bool,
+    recovery_point: int,
+    log_start_offset: int,
+    cleaned_offset: int,
+    now_ms: int,
+    forget_before_ms: int,
+    obsolete: set[str] | None,
+) -> _Found:
+    names = _clear(disk, directory)
+    segments = _find_segments(disk, directory, names, config, now_ms)
+    snapshots = Snapshots(disk, directory, names, forget_before_ms, obsolete)
+    producers = ProducerState()
+    unread = len(segments) if is_clean else _first_to_read(segments, recovery_point)
+    is_read = unread < len(segments)
+    epochs = _read_epochs(disk, directory, segments[:unread])
+    _check_indexes(segments[:unread], names, snapshots, log_start_offset)
+    end_offset = -1
+    if is_read:
+        if config.preallocated_bytes and unread:
+            _trim(segments[unread - 1], segments[unread].base_offset)
+        epochs.doubt_from(segments[unread].base_offset)
+        end_offset = _recover(disk, segments, unread, epochs, producers, snapshots, log_start_offset, now_ms)
+        end_offset = _drop_lost_end(disk, segments, unread, end_offset, cleaned_offset)
+        producers.map_end_offset = min(producers.map_end_offset, end_offset)
+    elif segments:
+        end_offset = _end(segments[-1])
+    if not segments or end_offset < log_start_offset:
+        # Records below the log start offset are deleted. Kafka also starts with an empty segment there.
+        if segments:
+            epochs.clear()
+            disk.write_atomic(f"{directory}/{epoch_checkpoint.FILE}", epochs.encode())
+        _remove(disk, segments)
+        segments = [LogSegment.create(disk, directory, log_start_offset, now_ms, config.preallocated_bytes)]
+        end_offset, is_read = log_start_offset, False
+    start_offset = max(log_start_offset, segments[0].base_offset)
+    epochs.truncate_from_end(end_offset)
+    epochs.truncate_from_start(log_start_offset)
+    bases = [segment.base_offset for segment in segments]
+    snapshots.keep_between(start_offset, end_offset)
+    if is_read:
+        producers.remove_expired(forget_before_ms)  # like Kafka, which now writes a snapshot and reads it back
+    else:
+        load_producers(producers, segments, snapshots, start_offset, end_offset, keep_at=bases[-2:])
+    snapshots.remove_strays(set(bases))
+    snapshot_offset = snapshots.newest(start_offset)
+    for segment in segments[:-1]:
+        segment.is_sealed = True
+    return _Found(segments, epochs, producers, start_offset, end_offset, snapshot_offset)
+
+
+# -- files --
+
+
+def _clear(disk: Disk, directory: str) -> list[str]:
+    """Finish interrupted compactions and remove temporary files; returns the remaining names."""
+    names = finish_swaps(disk, directory, disk.list_directory(directory))
+    left = []
+    for name in names:
+        if name.endswith(_LEFTOVERS) and not name.endswith(_SNAPSHOT_BEING_DELETED):
+            disk.remove(f"{directory}/{name}")
+        else:
+            left.append(name)
+    return left
+
+
+def _find_segments(disk: Disk, directory: str, names: list[str], config: LogConfig, now_ms: int) -> list[LogSegment]:
+    """The segments by base offset. Removes indexes without a segment, and ignores unknown names."""
+    segments = []
+    stems = set()
+    for name in names:
+        stem = name[: -len(LOG_SUFFIX)]
+        if name.endswith(LOG_SUFFIX) and stem.isdecimal() and stem == file_stem(int(stem)):
+            stems.add(stem)
+            segment = LogSegment(disk, directory, int(stem), disk.size(f"{directory}/{name}"), now_ms)
+            segment.configure(config)
+            segments.append(segment)
+    for name in names:
+        stem, dot, suffix = name.partition(".")
+        if dot + suffix in _INDEX_SUFFIXES and stem.isdecimal() and stem not in stems:
+            _logger.warning("removed %s/%s, an index without a segment", directory, name)
+            disk.remove(f"{directory}/{name}")
+    return segments
+
+
+def _remove(disk: Disk, segments: list[LogSegment]) -> None:
+    for segment in segments:
+        _logger.warning("%s: removed", segment.path)
+        segment.close()
+        for suffix in (LOG_SUFFIX, *_INDEX_SUFFIXES):
+            disk.remove(segment.path_of(suffix))
+
+
+def _read_epochs(disk: Disk, directory: str, segments: list[LogSegment]) -> LeaderEpochs:
+    """The leader epochs of the file, or those of the batches in `segments` if it has none.
+
+    Kafka leaves an empty file if it is killed early, and does not start with an invalid one.
+    """
+    path = f"{directory}/{epoch_checkpoint.FILE}"
+    try:
+        epochs = LeaderEpochs.decode(disk.read(path), path)
+    except FileNotFoundError:
+        epochs = LeaderEpochs()
+    except checkpoint.MalformedCheckpoint as error:
+        _logger.warning("rebuilding leader epochs from the batches: %s", error)
+        epochs = LeaderEpochs()
+    if not epochs.entries():
+        for segment in segments:
+            for _, header in segment.headers(0, segment.size):
+                if header[2] < 0:
+                    break  # this format has no epochs, nor do the batches around it
+                if header[2] > epochs.latest_epoch:
+                    epochs.assign(header[2], header[0])
+    return epochs
+
+
+# -- segments below the recovery point --
+
+
+def _check_indexes(segments: list[LogSegment], names: list[str], snapshots: Snapshots, start: int) -> None:
+    """Rebuild missing indexes, and check the aborted transactions against the batches."""
+    known = set(names)
+    for place, segment in enumerate(segments):
+        stem = file_stem(segment.base_offset)
+        if segment.size and not {stem + OFFSET_INDEX_SUFFIX, stem + TIME_INDEX_SUFFIX} <= known:
+            _logger.warning("%s: an index is missing; rebuilding both", segment.path)
+            segment.rebuild_indexes()
+        if stem + TXN_INDEX_SUFFIX in known:
+            check_txn_index(segments, place, snapshots, start)
+
+
+def _end(segment: LogSegment) -> int:
+    """The end offset of a log with this last segment. Truncates what follows the last whole batch.
+
+    Kafka leaves these bytes in the file, and appends after them.
+    """
+    offset, position = segment.end()
+    if position < segment.size:
+        _logger.warning(
+            "truncated %s to %d bytes, offset %d, although its shutdown was clean", segment.path, position, offset
+        )
+        segment.cut_tail(position)
+    return offset
+
+
+def _trim(segment: LogSegment, next_offset: int) -> None:
+    """Remove the unused preallocated space of the last segment below the recovery point.
+
+    All its records were synced when it was sealed, but the truncation at that time may not have reached the disk.
+    """
+    offset, position = segment.end()
+    if offset == next_offset and position < segment.size:
+        segment.cut_tail(position)
+
+
+# -- segments from the recovery point on --
+
+
+def _first_to_read(segments: list[LogSegment], recovery_point: int) -> int:
+    first = max(len(segments) - 1, 0)
+    while first > 0 and segments[first].base_offset > recovery_point:
+        first -= 1
+    return first
+
+
+def _recover(
+    disk: Disk,
+    segments: list[LogSegment],
+    first: int,
+    epochs: LeaderEpochs,
+    producers: ProducerState,
+    snapshots: Snapshots,
+    log_start_offset: int,
+    now_ms: int,
+) -> int:
+    """Read the segments from `first` on, and truncate the log at the first invalid batch. Returns its end offset.
+
+    `producers` then has the state at the end of the log. Raises OSError.
+    """
+    snapshots.keep_between(log_start_offset, segments[first].base_offset)
+    load_producers(producers, segments[:first], snapshots, log_start_offset, segments[first].base_offset)
+    end_offset = segments[first].base_offset
+    index = first
+    while index < len(segments):
+        segment = segments[index]
+        if segment.base_offset > log_start_offset and segment.base_offset not in snapshots:
+            snapshots.write(segment.base_offset, producers)
+        size = segment.size
+        part = read_valid_part(segment, size, epochs, producers)
+        if part.first_offset is not None and part.first_offset < segment.base_offset:
+            reason = f"its first batch has offset {part.first_offset}, which is below the offset in the file name"
+            raise MisplacedSegment(errno.EIO, reason, segment.path)
+        end_offset = part.next_offset
+        rest = _split(disk, segments, index, part, now_ms) if part.overflows else None
+        segment.take(part)
+        if rest is not None:
+            segments.insert(index + 1, rest)
+            if not part.size:
+                _remove(disk, [segments.pop(index)])
+                continue
+        elif part.size < size:
+            _logger.warning("truncated %s to %d bytes, offset %d", segment.path, part.size, end_offset)
+            if segments[index + 1 :]:
+                _remove(disk, segments[index + 1 :])
+                disk.fsync_directory(
+                    segment.path.rpartition("/")[0]
+                )  # otherwise they may reappear after a crash, after other records
+                del segments[index + 1 :]
+        index += 1
+    return end_offset
+
+
+def _drop_lost_end(disk: Disk, segments: list[LogSegment], first: int, end_offset: int, cleaned_offset: int) -> int:
+    """Remove segments at the end that have lost all their records, if the one before has lost a part. Returns the end
+    offset.
+
+    A power cut has kept the names of files, but not their content. A follower could not cross such a gap at the end of
+    its leader's log, as no batch follows it. Compaction also leaves gaps, below `cleaned_offset`.
+    """
+    dropped = []
+    while len(segments) > first + 1 and not segments[-1].size:
+        before, _ = segments[-2].end()
+        if before >= segments[-1].base_offset or before < cleaned_offset:
+            break
+        dropped.append(segments.pop())
+        end_offset = before
+    if dropped:
+        _logger.warning("truncated %s to offset %d: the later segments are empty", segments[-1].path, end_offset)
+        _remove(disk, dropped)
+        disk.fsync_directory(segments[-1].path.rpartition("/")[0])
+    return end_offset
+
+
+def _split(disk: Disk, segments: list[LogSegment], index: int, part: ValidPart, now_ms: int) -> LogSegment | None:
+    """Move the batches that are too far from the segment's base offset to a new one (KAFKA-6264); None if they are
+    damaged.
+
+    The new segment is complete and synced before the old one is truncated, so a crash in between only repeats this.
+    """
+    segment = segments[index]
+    base_offset = segment.base_offset_at(part.size)
+    if index + 1 < len(segments) and segments[index + 1].base_offset == base_offset:
+        del segments[index + 1]  # created before a crash
+    expected = base_offset
+    for _, header in segment.headers(part.size, segment.size):
+        if header[0] < expected:
+            return None
+        expected = header[0] + header[6] + 1
+    if index + 1 < len(segments) and segments[index + 1].base_offset < expected:
+        return None
+    directory = segment.path.rpartition("/")[0]
+    _logger.warning("split %s at offset %d, which is too far from its base offset", segment.path, base_offset)
+    rest = LogSegment.create(disk, directory, base_offset, now_ms)
+    rest.index_interval_bytes, rest.index_bytes_max = segment.index_interval_bytes, segment.index_bytes_max
+    for position in range(part.size, segment.size, _COPY_BYTES):
+        rest.file.pwrite(segment.file.pread(_COPY_BYTES, position)[: segment.size - position], position - part.size)
+    rest.file.fsync()
+    disk.fsync_directory(directory)
+    rest.size = rest.written_size = segment.size - part.size
+    return rest

@@ -1,0 +1,120 @@
+"""Replaces segments by their compacted copy, and finishes or undoes this after a crash.
+
+A cleaned segment is written with `.cleaned` names and synced. Then its files are renamed to `.swap`, those of the
+replaced segments to `.deleted`, and at last `.swap` is removed from the names. Order and names are Kafka's, so that
+klamm and Kafka can finish what the other began. If a `.cleaned` file has the same or a lower offset than a `.swap`
+file, that swap had not begun, and both are removed.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Final
+
+from klamm.kproto.records import HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC
+from klamm.log.segment.segment import LogSegment
+from klamm.log.segment.segment_names import LOG_SUFFIX, SNAPSHOT_SUFFIX, SUFFIXES, file_stem
+
+if TYPE_CHECKING:
+    from klamm.log.disk.disk import Disk
+    from klamm.log.partition.partition_log import PartitionLog
+
+_logger = logging.getLogger(__name__)
+
+CLEANED_SUFFIX: Final = ".cleaned"
+SWAP_SUFFIX: Final = ".swap"
+_LOG_SWAP: Final = LOG_SUFFIX + SWAP_SUFFIX
+
+
+def finish_swaps(disk: Disk, directory: str, names: list[str]) -> list[str]:
+    """Finish or undo each swap in a partition's directory.
+
+    `names` are the files in the directory; returns those that are there afterwards. Call this before anything else
+    reads the segments. Raises OSError.
+    """
+    if not any(name.endswith((CLEANED_SUFFIX, SWAP_SUFFIX)) for name in names):
+        return names
+    cleaned = [name for name in names if name.endswith(CLEANED_SUFFIX)]
+    first_cleaned = min([_offset(name) for name in cleaned], default=1 << 63)
+    swaps = [name for name in names if name.endswith(SWAP_SUFFIX)]
+    # Remove the .swap files first: once no .cleaned file is left, a .swap file means that the swap must be finished.
+    for name in [name for name in swaps if _offset(name) >= first_cleaned] + cleaned:
+        _logger.info("removed %s/%s, as its compaction was interrupted", directory, name)
+        disk.remove(f"{directory}/{name}")
+    swaps = [name for name in swaps if _offset(name) < first_cleaned]
+    _remove_replaced(disk, directory, [name for name in swaps if name.endswith(_LOG_SWAP)])
+    # Rename the log last: as long as it is a .swap file, all of this can be repeated.
+    for name in sorted(swaps, key=lambda name: (name.endswith(_LOG_SWAP), name)):
+        _logger.info("%s/%s replaces the segments that it was compacted from", directory, name)
+        disk.rename(f"{directory}/{name}", f"{directory}/{name[: -len(SWAP_SUFFIX)]}")
+    disk.fsync_directory(directory)
+    return disk.list_directory(directory)
+
+
+def swap_in(log: PartitionLog, base_offset: int, size: int, suffixes: list[str], old: list[LogSegment]) -> list[str]:
+    """Replace `old` by the cleaned segment, which is synced with `.cleaned` names; returns the paths to delete.
+
+    Runs on the event loop without a break, so that reads find either the old segments or the new one. Views of the old
+    files stay valid. `suffixes` are those of the new segment's files. Raises OSError.
+    """
+    disk, directory = log.log_dir.disk, log.directory
+    stem = f"{directory}/{file_stem(base_offset)}"
+    for suffix in suffixes:
+        disk.rename(stem + suffix + CLEANED_SUFFIX, stem + suffix + SWAP_SUFFIX)
+    deleted: list[str] = []
+    for segment in old:
+        segment.close()
+        # The producer snapshot at the first offset is still valid.
+        is_first = segment.base_offset == base_offset
+        deleted += segment.rename_to_deleted(s for s in SUFFIXES if not (is_first and s == SNAPSHOT_SUFFIX))
+    for suffix in suffixes:
+        disk.rename(stem + suffix + SWAP_SUFFIX, stem + suffix)
+    new = LogSegment(disk, directory, base_offset, size, old[-1].created_ms)
+    new.configure(log.config)
+    new.is_sealed = True
+    log.replace_segments(old, new)
+    return deleted
+
+
+def remove_cleaned(disk: Disk, directory: str, base_offset: int) -> None:
+    """Remove a cleaned segment that is not used. Raises OSError."""
+    for suffix in SUFFIXES:
+        disk.remove(f"{directory}/{file_stem(base_offset)}{suffix}{CLEANED_SUFFIX}")
+
+
+def _offset(name: str) -> int:
+    """The offset in the name of a segment's file with any suffixes; -1 if it has none."""
+    stem = name.partition(".")[0]
+    return int(stem) if stem.isdigit() else -1
+
+
+def _remove_replaced(disk: Disk, directory: str, swaps: list[str]) -> None:
+    """Remove all files of the segments that the cleaned ones replace, from the first base offset to the last end
+    offset.
+    """
+    if not swaps:
+        return
+    first = min(_offset(name) for name in swaps)
+    end = max(_end_offset(disk, directory, name) for name in swaps)
+    for name in disk.list_directory(directory):
+        if first <= _offset(name) < end and not name.endswith(SWAP_SUFFIX):
+            _logger.info("removed %s/%s, which was compacted", directory, name)
+            disk.remove(f"{directory}/{name}")
+
+
+def _end_offset(disk: Disk, directory: str, name: str) -> int:
+    """The next offset after the last batch of a `.log.swap` file, which was synced before it got this name."""
+    path = f"{directory}/{name}"
+    end = _offset(name)
+    position, size = 0, disk.size(path)
+    file = disk.open(path)
+    try:
+        while size - position >= HEADER_SIZE:
+            header = HEADER.unpack(file.pread(HEADER_SIZE, position))
+            end = max(end, header[0] + (header[6] if header[3] >= MAGIC else 0) + 1)
+            if header[1] <= 0:
+                break
+            position += header[1] + LOG_OVERHEAD
+    finally:
+        file.close()
+    return end

@@ -1,0 +1,106 @@
+"""Finds offsets by timestamp, for ListOffsets.
+
+The time index limits the search to a few batches, and only the one with the result is decompressed.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from klamm.kproto import records
+from klamm.kproto.record_walk import OUT_OF_TIME, walk
+from klamm.kproto.records import HEADER_SIZE, LOG_OVERHEAD, NO_TIMESTAMP
+from klamm.log.log_config import INT64_MAX
+
+if TYPE_CHECKING:
+    from klamm.kproto.records import Batch
+    from klamm.log.partition.partition_log import PartitionLog
+    from klamm.log.segment.segment import LogSegment
+
+INT64_MIN: Final = -INT64_MAX - 1
+
+
+class TimestampOffset(NamedTuple):
+    """A record's timestamp in ms, its offset, and the leader epoch of its batch (-1 if not known)."""
+
+    timestamp: int
+    offset: int
+    leader_epoch: int
+
+
+def offset_for_timestamp(log: PartitionLog, timestamp: int, *, goes_on: bool = True) -> TimestampOffset | None:
+    """The first record at or above `timestamp`, from the log start offset on; None if there is none.
+
+    The first is the one with the lowest offset, as timestamps need not increase. Without `goes_on`, only the first
+    segment with such a timestamp is searched, as in Kafka. Raises CorruptBatch; KafkaError: KAFKA_STORAGE_ERROR.
+    """
+    try:
+        for segment in log.segments:
+            if segment.max_timestamp >= timestamp:
+                found = _search(segment, timestamp, log.log_start_offset)
+                following = log.segments.after(segment)
+                # As for reads, batches in the range of the next segment do not count.
+                if found is not None and (following is None or found.offset < following.base_offset):
+                    return found
+                if not goes_on:
+                    break
+    except OSError as error:
+        raise log.log_dir.fail(error) from error
+    return None
+
+
+def _search(segment: LogSegment, timestamp: int, start_offset: int) -> TimestampOffset | None:
+    batch = segment.find(max(segment.time_lookup(timestamp), start_offset), segment.written_size)
+    if batch is None:
+        return None
+    for position, header in segment.headers(batch[0], segment.written_size):
+        if header[8] >= timestamp:
+            found = _first_record(_batch_at(segment, position, header[1] + LOG_OVERHEAD), timestamp, start_offset)
+            if found is not None:
+                return found
+    return None
+
+
+def _first_record(batch: Batch, timestamp: int, start_offset: int) -> TimestampOffset | None:
+    """The first record of `batch` at or above both limits. Raises InvalidRecord, CompressionError."""
+    epoch = batch.partition_leader_epoch
+    if batch.magic != records.MAGIC or batch.is_log_append_time or timestamp == INT64_MIN:
+        for record in records.iter_records(batch):
+            if record.timestamp >= timestamp and record.offset >= start_offset:
+                return TimestampOffset(record.timestamp, record.offset, epoch)
+        return None
+    data = records.payload(batch)
+    index = position = 0
+    while True:  # the walk stops at the first record above the upper bound
+        verdict, index, position, found, delta = walk(
+            data, position, index, batch.count, batch.base_timestamp, INT64_MIN, timestamp - 1, False, True
+        )
+        if verdict != OUT_OF_TIME:
+            if verdict > OUT_OF_TIME:
+                raise records.InvalidRecord(f"record {index} of the batch at offset {batch.base_offset} is malformed")
+            return None
+        if batch.base_offset + delta >= start_offset:
+            return TimestampOffset(found, batch.base_offset + delta, epoch)
+        index += 1
+
+
+def max_timestamp(log: PartitionLog) -> TimestampOffset | None:
+    """The first record with the highest timestamp of the log; None if the log is empty (ListOffsets -3, KIP-734).
+
+    As in Kafka it may be below the log start offset: records hidden by DeleteRecords count until their segment is
+    deleted. Raises CorruptBatch; KafkaError: KAFKA_STORAGE_ERROR.
+    """
+    best: LogSegment | None = None
+    try:
+        for segment in log.segments:
+            if segment.size >= HEADER_SIZE and (best is None or segment.max_timestamp > best.max_timestamp):
+                best = segment
+        if best is None or best.max_timestamp == NO_TIMESTAMP:
+            return None
+        return _search(best, best.max_timestamp, 0)
+    except OSError as error:
+        raise log.log_dir.fail(error) from error
+
+
+def _batch_at(segment: LogSegment, position: int, size: int) -> Batch:
+    return next(records.batches(segment.peek(position, size)))

@@ -1,0 +1,77 @@
+"""How a leader checks a batch before it appends it, and converts it for storage.
+
+The complete check, for batches that the short one in `leader_append.py` does not accept. Error codes are Kafka's.
+`record_checks.py` checks the records.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from klamm.kproto import compression, errors, records
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.records import Batch
+from klamm.log.log_config import LogConfig
+from klamm.log.partition.record_checks import InvalidRecords as InvalidRecords
+from klamm.log.partition.record_checks import TakesLong, stored_form, takes_long, too_large
+
+CLIENT: Final = 0
+"""The origin of a batch: a client's Produce request."""
+COORDINATOR: Final = 1
+"""The origin of a batch: the broker itself (offset commits, transaction markers, coordinator state)."""
+RAFT_LEADER: Final = 2
+"""The origin of a batch: the leader of the metadata quorum. The batch has its epoch, and size limits do not apply."""
+
+
+class NotOneBatch(KafkaError):
+    """An append is not exactly one batch of version 2. Kafka refuses it without checking the log."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(errors.INVALID_RECORD, message)
+
+
+def first_batch(data: memoryview, origin: int, config: LogConfig) -> Batch:
+    """The one batch of an append; an incomplete batch after it is ignored.
+
+    Raises KafkaError: INVALID_RECORD, CORRUPT_MESSAGE, MESSAGE_TOO_LARGE.
+    """
+    found = records.batches(data)
+    batch = next(found, None)
+    if batch is None:
+        raise NotOneBatch("the append has no record batch")
+    if batch.magic != records.MAGIC:
+        raise NotOneBatch(f"the append has a batch of version {batch.magic}, only version 2 is accepted")
+    if origin == CLIENT and batch.base_offset != 0:
+        raise KafkaError(errors.INVALID_RECORD, f"the base offset of the batch is {batch.base_offset}, must be 0")
+    if origin != RAFT_LEADER and batch.size_bytes > config.max_message_bytes:
+        raise too_large(batch.size_bytes, config)
+    records.validate_batch(batch.view)
+    if next(found, None) is not None:
+        raise NotOneBatch("the append has more than one record batch")
+    return batch
+
+
+def prepare(data: memoryview, origin: int, config: LogConfig, now_ms: int, *, at_once: bool = False) -> memoryview:
+    """Check an append and return its one batch as it is to be stored (writable).
+
+    Changes `data` in place where that is enough. Raises KafkaError, InvalidRecords for invalid records, and with
+    `at_once` TakesLong, before the check takes long.
+    """
+    if at_once and len(data) >= records.HEADER_SIZE:
+        codec = data[records.ATTRIBUTES_AT + 1] & records.COMPRESSION_MASK
+        if takes_long(len(data), codec, config):
+            raise TakesLong
+    batch = first_batch(data, origin, config)
+    if origin == CLIENT:
+        records.validate_produced(batch)
+    elif batch.count > 0 and batch.last_offset_delta + 1 != batch.count:
+        raise KafkaError(errors.INVALID_RECORD, "the offsets of the batch have gaps")
+    if batch.compression > compression.ZSTD:
+        raise KafkaError(errors.UNSUPPORTED_COMPRESSION_TYPE, f"unknown compression type {batch.compression}")
+    view = batch.view if not batch.view.readonly else memoryview(bytearray(batch.view))
+    if origin == CLIENT:
+        return stored_form(batch, view, config, now_ms, at_once=at_once)
+    # The broker's own batches are valid.
+    if config.is_log_append_time:
+        records.set_max_timestamp(view, now_ms, True)
+    return view

@@ -1,0 +1,224 @@
+"""Rebuilds the producers' state of a log that is opened or truncated: from the newest valid snapshot and the batches.
+
+Only snapshots below the valid part of the log are used. Obsolete files are removed by Kafka's rules. Batches in the log
+are not checked.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection, Iterable
+from typing import TYPE_CHECKING, Final
+
+from klamm.kproto import records
+from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.records import LOG_OVERHEAD
+from klamm.log.producers import producer_snapshot
+from klamm.log.producers.producer_state import CompletedTxn, ProducerState, aborted_txn, read_marker
+from klamm.log.segment.index_entries import CorruptIndex
+from klamm.log.segment.segment import LogSegment
+from klamm.log.segment.segment_file import BatchHeader
+from klamm.log.segment.segment_names import SNAPSHOT_SUFFIX, file_stem
+from klamm.log.segment.txn_index import AbortedTxn
+
+if TYPE_CHECKING:
+    from klamm.log.disk.buffers import Buffer
+    from klamm.log.disk.disk import Disk
+
+_logger = logging.getLogger(__name__)
+
+_SEQUENCE_MAX: Final = 0x7FFFFFFF
+
+
+class Snapshots:
+    """The snapshot files in a partition's directory, by offset.
+
+    Producers are loaded only if their last record is newer than `forget_before_ms`, or if they have an open
+    transaction. With `obsolete`, the paths of files to remove are collected there instead.
+    """
+
+    def __init__(
+        self, disk: Disk, directory: str, names: Iterable[str], forget_before_ms: int, obsolete: set[str] | None = None
+    ) -> None:
+        self._disk = disk
+        self._obsolete = obsolete
+        self._directory = directory
+        self._forget_before_ms = forget_before_ms
+        self._names = {
+            int(name[: -len(SNAPSHOT_SUFFIX)]): name
+            for name in names
+            if name.endswith(SNAPSHOT_SUFFIX) and name[: -len(SNAPSHOT_SUFFIX)].isdecimal()
+        }
+
+    def __contains__(self, offset: int) -> bool:
+        return offset in self._names
+
+    def newest(self, default: int) -> int:
+        """The highest offset; `default` if there is none."""
+        return max(self._names, default=default)
+
+    def _remove(self, offset: int) -> None:
+        remove = self._disk.remove if self._obsolete is None else self._obsolete.add
+        remove(f"{self._directory}/{self._names.pop(offset)}")
+
+    def keep_between(self, start: int, end: int) -> None:
+        """Remove the snapshots up to `start`, as no records are left there, and those above `end`."""
+        for offset in [offset for offset in self._names if not start < offset <= end]:
+            self._remove(offset)
+
+    def remove_strays(self, base_offsets: set[int]) -> None:
+        """Remove the snapshots at which no segment begins, except one at the log's end from a clean shutdown."""
+        strays = sorted(offset for offset in self._names if offset not in base_offsets)
+        if strays and strays[-1] >= max(base_offsets):
+            del strays[-1]
+        for offset in strays:
+            self._remove(offset)
+
+    def load(self, producers: ProducerState, end: int, default: int) -> int:
+        """Load the newest readable snapshot up to `end` into `producers`; returns its offset, or `default` if there is
+        none.
+        """
+        producers.clear()
+        for offset in sorted((offset for offset in self._names if offset <= end), reverse=True):
+            path = f"{self._directory}/{self._names[offset]}"
+            try:
+                entries = producer_snapshot.decode(self._disk.read(path))
+            except producer_snapshot.CorruptSnapshot as error:
+                _logger.warning("%s ignored: %s", path, error)
+                self._remove(offset)
+                continue
+            producers.load((entry for entry in entries if entry.is_alive(self._forget_before_ms)), offset)
+            return offset
+        producers.map_end_offset = default
+        return default
+
+    def write(self, offset: int, producers: ProducerState) -> None:
+        """Write and sync the state at `offset`."""
+        self._names[offset] = name = file_stem(offset) + SNAPSHOT_SUFFIX
+        if self._obsolete:
+            self._obsolete.discard(f"{self._directory}/{name}")
+        self._disk.write_atomic(f"{self._directory}/{name}", producer_snapshot.encode(producers.producers.values()))
+
+
+def take_batch(producers: ProducerState, header: BatchHeader, batch: Buffer) -> CompletedTxn | None:
+    """Apply a batch of a producer; returns the transaction that it ends, if it is a marker."""
+    base_offset, _, _, _, _, attributes, delta, _, max_timestamp, producer_id, epoch, sequence, _ = header
+    if not attributes & records.CONTROL:
+        last_sequence = (sequence + delta) & _SEQUENCE_MAX if sequence >= 0 else -1
+        is_transactional = attributes & records.TRANSACTIONAL != 0
+        producers.append(
+            producer_id, epoch, last_sequence, base_offset, base_offset + delta, max_timestamp, is_transactional
+        )
+        return None
+    try:
+        marker = read_marker(batch)
+    except (KafkaError, ProtocolError, StopIteration) as error:
+        _logger.warning("ignored the control batch at offset %d: %s", base_offset, error)
+        return None
+    if marker is None:
+        return None
+    return producers.append_marker(producer_id, epoch, marker[1], base_offset, max_timestamp, marker[0])
+
+
+def aborted_of(producers: ProducerState, completed: CompletedTxn) -> AbortedTxn:
+    """The index entry of a transaction that has just ended."""
+    return aborted_txn(completed, producers.last_stable_offset_after(completed))
+
+
+def replay(producers: ProducerState, segments: Iterable[LogSegment], start: int) -> None:
+    """Apply all batches of `segments` with `start` or later offsets."""
+    for segment in segments:
+        if not segment.size:
+            continue
+        found = segment.find(start, segment.size) if segment.base_offset < start else (0, 0, 0)
+        if found is None:
+            continue
+        for position, header in segment.headers(found[0], segment.size):
+            if header[9] >= 0:
+                # For data batches the header is enough.
+                size = header[1] + LOG_OVERHEAD if header[5] & records.CONTROL else 0
+                take_batch(producers, header, memoryview(segment.peek(position, size) if size else b""))
+
+
+def load_producers(
+    producers: ProducerState,
+    segments: list[LogSegment],
+    snapshots: Snapshots,
+    start: int,
+    end: int,
+    keep_at: Collection[int] = (),
+) -> int:
+    """Load the state at `end`; returns the offset of the newest snapshot, or `start` (the log's) if there is none.
+
+    Writes snapshots at the base offsets in `keep_at` on the way.
+    """
+    offset = snapshots.load(producers, end, start)
+    if offset < end:
+        newest = offset
+        for segment in covering(segments, offset):
+            if newest < segment.base_offset < end and segment.base_offset in keep_at:
+                newest = segment.base_offset
+                snapshots.write(newest, producers)
+            replay(producers, [segment], offset)
+        offset = newest
+    producers.map_end_offset = end
+    return offset
+
+
+def covering(segments: list[LogSegment], offset: int) -> list[LogSegment]:
+    """The segment with `offset`, and all later ones."""
+    first = len(segments) - 1
+    while first > 0 and segments[first].base_offset > offset:
+        first -= 1
+    return segments[max(first, 0) :]
+
+
+def check_txn_index(segments: list[LogSegment], place: int, snapshots: Snapshots, start: int) -> None:
+    """Rebuild the index of aborted transactions of `segments[place]` if it does not match the batches.
+
+    `start` is the log's start offset. Only existing entries are checked: a missing one is not detected.
+    """
+    segment = segments[place]
+    try:
+        is_sound = all(_matches_batches(segment, aborted) for aborted in segment.txn_index.entries)
+        lasts = [aborted.last_offset for aborted in segment.txn_index.entries]
+        if is_sound and lasts == sorted(set(lasts)):
+            return
+        can_be_kept = True
+    except CorruptIndex:
+        can_be_kept = False
+    producers = ProducerState()
+    load_producers(producers, segments[:place], snapshots, start, segment.base_offset)
+    rows, end = [], 0
+    for position, header in segment.headers(0, segment.size):
+        end = position + header[1] + LOG_OVERHEAD
+        if header[9] >= 0:
+            batch = memoryview(segment.peek(position, header[1] + LOG_OVERHEAD))
+            completed = take_batch(producers, header, batch)
+            if completed is not None and completed.is_aborted:
+                rows.append(aborted_of(producers, completed))
+    if end < segment.size and can_be_kept:
+        _logger.warning("%s does not match its segment, which is damaged too", segment.txn_index.path)
+        return
+    _logger.warning("%s does not match its segment; rebuilding it", segment.txn_index.path)
+    segment.txn_index.replace(rows)
+
+
+def _matches_batches(segment: LogSegment, aborted: AbortedTxn) -> bool:
+    """Whether the batches at both offsets of an entry match it. Compaction may have left gaps there."""
+    producer_id, first, last, stable = aborted
+    if not (0 <= first <= last and segment.base_offset <= last and 0 <= stable <= last + 1):
+        return False
+    for offset, mask in ((last, records.CONTROL), (first, records.TRANSACTIONAL)):
+        if offset < segment.base_offset:
+            continue
+        found = segment.find(offset, segment.size)
+        if found is None:
+            return False
+        _, header = next(segment.headers(found[0], segment.size), (0, None))
+        if header is None:
+            return False
+        is_gap = header[0] > offset
+        if not is_gap and (header[0] != offset or header[9] != producer_id or not header[5] & mask):
+            return False
+    return True

@@ -1,0 +1,408 @@
+"""The producers of one log: their epochs, the last five batches of each, and their open transactions.
+
+Built only from the batches of the log, or from snapshots to save reading, so that all replicas have the same state.
+`check` reads it, `append` changes it. Rules and error codes are those of Kafka's idempotent and transactional producers
+(KIP-98, KIP-360, KIP-890).
+"""
+
+from __future__ import annotations
+
+import struct
+from collections import deque
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from klamm.kproto import errors, records
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.records import NO_PRODUCER_EPOCH, NO_SEQUENCE
+from klamm.log.producers.producer_entry import BATCHES_KEPT, NO_TXN, BatchMetadata, BatchRow, ProducerStateEntry
+from klamm.log.producers.verification import Verification
+from klamm.log.segment.txn_index import AbortedTxn
+
+if TYPE_CHECKING:
+    from klamm.log.disk.buffers import Buffer
+
+STEPS_KEPT: Final = 512
+"""How many batches above the high watermark can be undone without reading the log."""
+_STEPS_LOOKED_AT: Final = 64
+EPOCH_RISES_SINCE: Final = 2
+"""The transaction version in which each transaction of a producer has an epoch of its own (KIP-890)."""
+_EPOCH_MAX: Final = 32767
+
+_ENDS: Final = (records.CONTROL_ABORT, records.CONTROL_COMMIT)
+_MARKER: Final = struct.Struct(">h38x7sh3sib").unpack_from
+"""A marker as all brokers write it, from the attributes on."""
+_MARKER_SIZE: Final = 78
+_FORM: Final = (b"\x20\0\0\0\x08\0\0", b"\x0c\0\0", 0)
+"""What is the same in each: lengths, time and offset of the record, versions of key and value, no headers."""
+
+
+class CompletedTxn(NamedTuple):
+    """A transaction that a marker has ended. Offsets are inclusive; the last one is the marker's."""
+
+    producer_id: int
+    first_offset: int
+    last_offset: int
+    is_aborted: bool
+
+
+_new = tuple.__new__
+_Step = tuple[int, int, ProducerStateEntry | None]
+"""A change by one batch: its offset, its producer id, and the producer's previous entry."""
+
+
+class ProducerState:
+    """All producers of one log, and the first offset that `read_committed` must not pass.
+
+    Stores the changes by the last batches while these may be truncated: undoing them does not read the log.
+    """
+
+    __slots__ = (
+        "_known_from",
+        "_ongoing",
+        "_prune_at",
+        "_steps",
+        "_unreplicated",
+        "high_watermark",
+        "map_end_offset",
+        "must_verify",
+        "producers",
+        "verifications",
+    )
+
+    def __init__(self) -> None:
+        self.producers: dict[int, ProducerStateEntry] = {}
+        self.map_end_offset = 0
+        """The next offset after the last batch in this state."""
+        self._ongoing: dict[int, int] = {}  # first offset -> producer id, oldest first
+        self._unreplicated: dict[int, int] = {}  # first offset -> marker's offset, oldest first
+        self.must_verify = False
+        """Whether a transaction needs a `Verification` before its first batch, as on a broker."""
+        self.verifications: dict[int, Verification] = {}
+        self.high_watermark = 0
+        """Records below cannot be truncated, so no step is stored for them."""
+        self._steps: deque[_Step] = deque()
+        self._prune_at = _STEPS_LOOKED_AT
+        self._known_from = 0  # the lowest offset that the steps lead back to
+
+    def check(
+        self, producer_id: int, producer_epoch: int, first_sequence: int, last_sequence: int, is_transactional: bool
+    ) -> BatchMetadata | None:
+        """Check a client's batch; returns the original batch if it is a duplicate, else None.
+
+        Raises KafkaError: INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_TXN_STATE.
+        """
+        entry = self.producers.get(producer_id)
+        if is_transactional and self.must_verify:
+            if entry is not None and (found := entry.duplicate(producer_epoch, first_sequence, last_sequence)):
+                return found
+            self._check_verified(producer_id, producer_epoch, first_sequence)
+        if entry is None:
+            # Unknown producers may start with any sequence number, as retention may have removed their state.
+            return None
+        rows = entry.rows
+        if producer_epoch == entry.producer_epoch:
+            if rows:
+                last = rows[-1][0]
+                if first_sequence != (last + 1) & 0x7FFFFFFF:
+                    found = entry.duplicate(producer_epoch, first_sequence, last_sequence)
+                    if found is not None:
+                        return found
+                    raise _out_of_order(producer_id, first_sequence, last)
+            elif first_sequence != 0:
+                raise _out_of_order(producer_id, first_sequence, NO_SEQUENCE)
+        elif producer_epoch < entry.producer_epoch:
+            raise _fenced(entry, producer_epoch)
+        elif first_sequence != 0 and entry.producer_epoch != NO_PRODUCER_EPOCH:
+            raise KafkaError(
+                errors.OUT_OF_ORDER_SEQUENCE_NUMBER,
+                f"producer {producer_id} begins epoch {producer_epoch} with sequence number {first_sequence}",
+            )
+        self._check_txn(entry, is_transactional)
+        return None
+
+    def has_open_transaction(self, producer_id: int, producer_epoch: int) -> bool:
+        """Whether the producer has an open transaction with that epoch in this log."""
+        entry = self.producers.get(producer_id)
+        return entry is not None and entry.producer_epoch == producer_epoch and entry.current_txn_first_offset != NO_TXN
+
+    def begin_verification(
+        self, producer_id: int, producer_epoch: int, sequence: int, now_ms: int, *, begins_at_zero: bool = False
+    ) -> Verification | None:
+        """The verification for a transactional batch; None if its transaction is already open in this log."""
+        if self.has_open_transaction(producer_id, producer_epoch):
+            return None
+        found = self.verifications.get(producer_id)
+        if found is None:
+            found = self.verifications[producer_id] = Verification(producer_epoch, sequence, now_ms, begins_at_zero)
+        else:
+            found.add_batch(producer_epoch, sequence)
+        return found
+
+    def _check_verified(self, producer_id: int, producer_epoch: int, first_sequence: int) -> None:
+        if self.has_open_transaction(producer_id, producer_epoch):
+            return
+        entry = self.producers.get(producer_id)
+        if entry is not None and producer_epoch < entry.producer_epoch:
+            raise _fenced(entry, producer_epoch)
+        found = self.verifications.get(producer_id)
+        if found is None or found.verified_epoch != producer_epoch:
+            raise KafkaError(
+                errors.INVALID_TXN_STATE, f"producer {producer_id} writes to a transaction that has not been verified"
+            )
+        if found.begins_at_zero and first_sequence > 0 and (entry is None or not entry.rows):
+            raise _out_of_order(producer_id, first_sequence, NO_SEQUENCE)
+        if first_sequence > found.lowest_sequence:
+            raise _out_of_order(producer_id, first_sequence, found.lowest_sequence)
+
+    def check_epoch(self, producer_id: int, producer_epoch: int, is_transactional: bool) -> None:
+        """Check a coordinator's data batch, which has no sequence numbers. Raises KafkaError."""
+        entry = self.producers.get(producer_id)
+        if is_transactional and self.must_verify:
+            self._check_verified(producer_id, producer_epoch, NO_SEQUENCE)
+        if entry is not None:
+            if producer_epoch < entry.producer_epoch:
+                raise _fenced(entry, producer_epoch)
+            self._check_txn(entry, is_transactional)
+
+    def check_marker(
+        self, producer_id: int, producer_epoch: int, coordinator_epoch: int, transaction_version: int = 0
+    ) -> None:
+        """Check a coordinator's end-of-transaction marker. Raises KafkaError.
+
+        Since transaction version 2 the coordinator raises the epoch with each marker. One with the epoch of the open
+        transaction is a late retry of the marker before, unless the epoch is the highest possible one.
+        """
+        entry = self.producers.get(producer_id)
+        if entry is not None:
+            is_late = (
+                transaction_version >= EPOCH_RISES_SINCE
+                and producer_epoch == entry.producer_epoch < _EPOCH_MAX
+                and entry.current_txn_first_offset != NO_TXN
+            )
+            if producer_epoch < entry.producer_epoch or is_late:
+                raise _fenced(entry, producer_epoch)
+            if coordinator_epoch < entry.coordinator_epoch:
+                raise KafkaError(
+                    errors.TRANSACTION_COORDINATOR_FENCED,
+                    f"marker of coordinator epoch {coordinator_epoch}, {entry.coordinator_epoch} has been seen",
+                )
+
+    @staticmethod
+    def _check_txn(entry: ProducerStateEntry, is_transactional: bool) -> None:
+        if entry.current_txn_first_offset != NO_TXN and not is_transactional:
+            raise KafkaError(
+                errors.INVALID_TXN_STATE,
+                f"producer {entry.producer_id} writes outside of its transaction, which is open",
+            )
+
+    def append(
+        self,
+        producer_id: int,
+        producer_epoch: int,
+        last_sequence: int,
+        first_offset: int,
+        last_offset: int,
+        timestamp: int,
+        is_transactional: bool,
+    ) -> None:
+        """Apply a data batch of a producer. It is in the log, so it is not checked."""
+        entry = self.producers.get(producer_id)
+        steps = self._steps
+        steps.append((first_offset, producer_id, entry))
+        if len(steps) >= self._prune_at:
+            self.prune()
+        row = last_sequence, last_offset, last_offset - first_offset, timestamp
+        rows: tuple[BatchRow, ...]
+        if entry is None:
+            coordinator_epoch, txn_first_offset, rows = -1, NO_TXN, (row,)
+        else:
+            _, epoch, coordinator_epoch, _, txn_first_offset, rows = entry
+            rows = (*rows[1 - BATCHES_KEPT :], row) if epoch == producer_epoch else (row,)
+        if is_transactional and txn_first_offset == NO_TXN:
+            txn_first_offset = first_offset
+            self._ongoing[first_offset] = producer_id
+            self.verifications.pop(producer_id, None)
+        self.producers[producer_id] = _new(
+            ProducerStateEntry, (producer_id, producer_epoch, coordinator_epoch, timestamp, txn_first_offset, rows)
+        )
+        self.map_end_offset = last_offset + 1
+
+    def append_marker(
+        self,
+        producer_id: int,
+        producer_epoch: int,
+        coordinator_epoch: int,
+        offset: int,
+        timestamp: int,
+        is_abort: bool,
+    ) -> CompletedTxn | None:
+        """Apply a marker; returns the transaction that it ended, or None if that has no records in this log."""
+        known = self.producers.get(producer_id)
+        self._steps.append((offset, producer_id, known))
+        if len(self._steps) >= self._prune_at:
+            self.prune()
+        verification = self.verifications.get(producer_id)
+        # In transaction version 2 a marker has the epoch of the next transaction, which may be waiting for it.
+        if verification is not None and not (
+            verification.begins_at_zero and verification.producer_epoch >= producer_epoch
+        ):
+            del self.verifications[producer_id]
+        first_offset = NO_TXN
+        rows: tuple[BatchRow, ...] = ()
+        if known is not None:
+            first_offset = known.current_txn_first_offset
+            rows = known.rows if known.producer_epoch == producer_epoch else ()
+        self.producers[producer_id] = ProducerStateEntry(
+            producer_id, producer_epoch, coordinator_epoch, timestamp, NO_TXN, rows
+        )
+        self.map_end_offset = offset + 1
+        if first_offset == NO_TXN:
+            return None
+        self._ongoing.pop(first_offset, None)
+        self._unreplicated[first_offset] = offset
+        return CompletedTxn(producer_id, first_offset, offset, is_abort)
+
+    @property
+    def has_transactions(self) -> bool:
+        """Whether a transaction may limit `read_committed` reads."""
+        return bool(self._ongoing or self._unreplicated)
+
+    @property
+    def first_unstable_offset(self) -> int | None:
+        """The first offset of the oldest transaction that is open, or whose marker is not below the high watermark."""
+        if not self._ongoing and not self._unreplicated:
+            return None
+        return min(*self._ongoing.keys(), *self._unreplicated.keys(), 1 << 63)
+
+    def last_stable_offset(self, high_watermark: int, log_start_offset: int) -> int:
+        """The high watermark, or where the oldest undecided transaction begins."""
+        self.high_watermark = high_watermark
+        if self._ongoing or self._unreplicated:
+            self.on_high_watermark(high_watermark)
+            unstable = self.first_unstable_offset
+            if unstable is not None and unstable < high_watermark:
+                return max(unstable, log_start_offset)
+        return high_watermark
+
+    def last_stable_offset_after(self, completed: CompletedTxn) -> int:
+        """The last stable offset after that transaction's marker is replicated, for the aborted index."""
+        others = [first for first in self._ongoing if first != completed.first_offset]
+        return min(others, default=completed.last_offset + 1)
+
+    def on_high_watermark(self, high_watermark: int) -> None:
+        """Transactions with a marker below the high watermark do not limit reads any more."""
+        if self._unreplicated:
+            for first, last in list(self._unreplicated.items()):
+                if last < high_watermark:
+                    del self._unreplicated[first]
+
+    def remove_expired(self, forget_before_ms: int) -> None:
+        """Forget expired producers, see `ProducerStateEntry.is_alive`."""
+        self.producers = {
+            entry[0]: entry for entry in self.producers.values() if entry[3] > forget_before_ms or entry[4] != NO_TXN
+        }
+        self.verifications = {
+            producer_id: found for producer_id, found in self.verifications.items() if found.begun_ms > forget_before_ms
+        }
+
+    def load(self, entries: Iterator[ProducerStateEntry] | list[ProducerStateEntry], end_offset: int) -> None:
+        """Replace the state by a snapshot taken at `end_offset`."""
+        self.clear()
+        self._fill(entries, end_offset)
+
+    def prune(self) -> None:
+        """Remove steps that cannot be needed any more, and the oldest if there are too many."""
+        steps, high_watermark = self._steps, self.high_watermark
+        while steps and (steps[0][0] < high_watermark or len(steps) > STEPS_KEPT):
+            self._known_from = steps.popleft()[0] + 1
+        self._prune_at = max(_STEPS_LOOKED_AT, min(2 * len(steps), STEPS_KEPT + _STEPS_LOOKED_AT))
+
+    def go_back(self, offset: int, forget_before_ms: int) -> bool:
+        """Restore the state at the log end `offset`, without expired producers. False if the steps do not reach back so
+        far.
+        """
+        if offset < self._known_from:
+            return False
+        steps, producers = self._steps, self.producers
+        while steps and steps[-1][0] >= offset:
+            _, producer_id, before = steps.pop()
+            after = producers.pop(producer_id, None)
+            if after is not None and after.current_txn_first_offset != NO_TXN:
+                self._ongoing.pop(after.current_txn_first_offset, None)
+            if before is None or not before.is_alive(forget_before_ms):
+                continue
+            producers[producer_id] = before
+            if (first_offset := before.current_txn_first_offset) != NO_TXN:
+                self._ongoing[first_offset] = producer_id
+                self._unreplicated.pop(first_offset, None)
+        self.map_end_offset = offset
+        return True
+
+    def replace_by(self, other: ProducerState) -> None:
+        """Take over a state that was read from the log; running verifications continue."""
+        self.producers, self._ongoing, self._unreplicated = other.producers, other._ongoing, other._unreplicated
+        self._steps, self._known_from = other._steps, other._known_from
+        self.map_end_offset = other.map_end_offset
+
+    def _fill(self, entries: Iterator[ProducerStateEntry] | list[ProducerStateEntry], end_offset: int) -> None:
+        for entry in entries:
+            self.producers[entry.producer_id] = entry
+        open_txns = [e for e in self.producers.values() if e.current_txn_first_offset != NO_TXN]
+        for entry in sorted(open_txns, key=lambda e: e.current_txn_first_offset):
+            self._ongoing[entry.current_txn_first_offset] = entry.producer_id
+        self.map_end_offset = self._known_from = end_offset
+
+    def on_log_start_offset(self, log_start_offset: int) -> None:
+        """Transactions that ended below the log start offset do not limit reads any more."""
+        for first, last in list(self._unreplicated.items()):
+            if last < log_start_offset:
+                del self._unreplicated[first]
+        self.map_end_offset = max(self.map_end_offset, log_start_offset)
+
+    def clear(self) -> None:
+        self.producers.clear()
+        self._ongoing.clear()
+        self._unreplicated.clear()
+        self._steps.clear()
+        self.map_end_offset = self._known_from = 0
+
+
+def aborted_txn(completed: CompletedTxn, last_stable_offset: int) -> AbortedTxn:
+    """The index entry of an aborted transaction."""
+    return AbortedTxn(completed.producer_id, completed.first_offset, completed.last_offset, last_stable_offset)
+
+
+def read_marker(batch: Buffer) -> tuple[bool, int] | None:
+    """(is abort, coordinator epoch) of a control batch that ends a transaction; None for other control batches.
+
+    Raises KafkaError or ProtocolError for an invalid one.
+    """
+    if len(batch) == _MARKER_SIZE:
+        attributes, begin, kind, middle, epoch, end = _MARKER(batch, records.ATTRIBUTES_AT)
+        if (begin, middle, end) == _FORM and not attributes & records.COMPRESSION_MASK and kind in _ENDS:
+            return kind == records.CONTROL_ABORT, epoch
+    record = next(records.iter_records(next(records.batches(batch))), None)
+    if record is None:
+        return None
+    kind = records.control_type(record.key)
+    if kind not in _ENDS:
+        return None
+    if record.value is None or len(record.value) < 6:
+        raise KafkaError(errors.INVALID_RECORD, "an end-of-transaction marker without a coordinator epoch")
+    return kind == records.CONTROL_ABORT, int.from_bytes(record.value[2:6], "big", signed=True)
+
+
+def _out_of_order(producer_id: int, first_sequence: int, known: int) -> KafkaError:
+    return KafkaError(
+        errors.OUT_OF_ORDER_SEQUENCE_NUMBER,
+        f"producer {producer_id} sent sequence number {first_sequence}, {known} has been seen",
+    )
+
+
+def _fenced(entry: ProducerStateEntry, producer_epoch: int) -> KafkaError:
+    # Since KIP-588 INVALID_PRODUCER_EPOCH and not PRODUCER_FENCED, so that the client can abort and continue.
+    return KafkaError(
+        errors.INVALID_PRODUCER_EPOCH,
+        f"producer {entry.producer_id} has epoch {producer_epoch}, {entry.producer_epoch} has been seen",
+    )

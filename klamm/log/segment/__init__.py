@@ -1,0 +1,4 @@
+"""A segment is one `.log` file with its indexes.
+
+Begin with `segment.py`.
+"""

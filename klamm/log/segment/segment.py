@@ -1,0 +1,394 @@
+"""One segment of a log: a `.log` file with its indexes, named after its first offset.
+
+Knows bytes and positions. The log decides what is appended, and when to roll. Indexes are loaded when first needed, and
+rebuilt from the batches if they are missing or wrong.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from klamm.kproto.records import HEADER, LOG_OVERHEAD, MAGIC, NO_TIMESTAMP
+from klamm.log.segment.index_entries import CorruptIndex
+from klamm.log.segment.index_writes import IndexWrites
+from klamm.log.segment.offset_index import OffsetIndex
+from klamm.log.segment.segment_file import SPAN, SegmentFile
+from klamm.log.segment.segment_names import OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX
+from klamm.log.segment.time_index import TimeIndex
+from klamm.log.segment.txn_index import AbortedTxn, TxnIndex
+
+if TYPE_CHECKING:
+    from klamm.log.disk.disk import Disk
+    from klamm.log.log_config import LogConfig
+
+_logger = logging.getLogger(__name__)
+
+_OFFSET_SPAN_MAX: Final = (1 << 31) - 1
+
+
+class ValidPart(NamedTuple):
+    """The valid part of a segment, from its start."""
+
+    size: int
+    next_offset: int
+    """The next offset after its last batch; the base offset if there is none."""
+    offset_index: OffsetIndex
+    time_index: TimeIndex
+    bytes_since_index_entry: int
+    max_timestamp: int
+    max_timestamp_offset: int
+    first_timestamp: int | None
+    aborted: list[AbortedTxn]
+    overflows: bool
+    """Whether it ends only because the next batch, which is valid, is too far from the base offset."""
+    first_offset: int | None
+    """The offset of the first batch with a valid CRC, even if it does not belong in this segment."""
+
+
+class LogSegment(SegmentFile):
+    """A segment with its indexes."""
+
+    __slots__ = (
+        "_end",
+        "_max_timestamp",
+        "_offset_index",
+        "_time_index",
+        "base_offset",
+        "bytes_since_index_entry",
+        "created_ms",
+        "index_bytes_max",
+        "index_interval_bytes",
+        "is_index_full",
+        "max_timestamp_offset",
+        "roll_jitter_ms",
+        "rolling_timestamp",
+        "txn_index",
+    )
+
+    def __init__(self, disk: Disk, directory: str, base_offset: int, size: int, created_ms: int) -> None:
+        super().__init__(disk, directory, base_offset, size)
+        self.base_offset = base_offset
+        self.created_ms = created_ms
+        self.is_index_full = False
+        self.roll_jitter_ms = 0
+        self.index_interval_bytes = 4096
+        self.index_bytes_max = 10_485_760
+        self.bytes_since_index_entry = 0
+        self.rolling_timestamp: int | None = None
+        """The first batch's max timestamp, from which `segment.ms` counts; None if it was not read yet."""
+        self.max_timestamp_offset = base_offset
+        self._max_timestamp: int | None = None
+        self._end: tuple[int, int, int] | None = None
+        """A size of the segment, and what `end` returns for it."""
+        self._offset_index: OffsetIndex | None = None
+        self._time_index: TimeIndex | None = None
+        self.txn_index = TxnIndex(disk, self.path_of(TXN_INDEX_SUFFIX))
+
+    @classmethod
+    def create(
+        cls, disk: Disk, directory: str, base_offset: int, created_ms: int, preallocated_bytes: int = 0
+    ) -> LogSegment:
+        """Create an empty segment and its `.log` file. Index files are written at a roll and at the close."""
+        segment = cls(disk, directory, base_offset, 0, created_ms)
+        file = segment._file = disk.open(segment.path, create=True)
+        if file.size():
+            file.truncate(0)  # truncating an empty file would make ext4 write out all of it at the close
+        if preallocated_bytes:
+            segment.preallocate(preallocated_bytes)
+        segment._offset_index = OffsetIndex(base_offset)
+        segment._time_index = TimeIndex(base_offset)
+        segment._max_timestamp = NO_TIMESTAMP
+        return segment
+
+    # -- appending --
+
+    def append(self, size: int, last_offset: int, max_timestamp: int) -> None:
+        """Count a batch of `size` bytes, which gets the position `self.size`."""
+        position = self.size
+        if position == 0:
+            self.rolling_timestamp = max_timestamp
+        if max_timestamp > (self._max_timestamp if self._max_timestamp is not None else self.max_timestamp):
+            self._max_timestamp = max_timestamp
+            self.max_timestamp_offset = last_offset
+        if self.bytes_since_index_entry > self.index_interval_bytes:
+            self._index(last_offset, position)
+        self.bytes_since_index_entry += size
+        self.size = position + size
+
+    def _index(self, last_offset: int, position: int) -> None:
+        offset_index, time_index = self.offset_index, self.time_index
+        offset_index.append(last_offset, position)
+        time_index.maybe_append(self.max_timestamp, self.max_timestamp_offset)
+        self.bytes_since_index_entry = 0
+        self._note_fullness()
+
+    def _note_fullness(self) -> None:
+        # The time index keeps space for the entry that a roll adds.
+        self.is_index_full = (
+            len(self.offset_index) >= self.index_bytes_max // 8
+            or len(self.time_index) >= self.index_bytes_max // 12 - 1
+        )
+
+    def configure(self, config: LogConfig) -> None:
+        """Apply the topic's configuration."""
+        self.index_interval_bytes = config.index_interval_bytes
+        self.index_bytes_max = config.segment_index_bytes
+
+    def is_due(self, max_timestamp: int, now_ms: int, config: LogConfig) -> bool:
+        """Whether `segment.ms` (less jitter) has passed, by the records' time, or by the clock if they have none."""
+        first = self.rolling_timestamp if self.rolling_timestamp is not None else self.first_timestamp
+        waited_ms = max_timestamp - first if first >= 0 else now_ms - self.created_ms
+        return waited_ms > config.max_segment_ms - self.roll_jitter_ms
+
+    def seal(self) -> None:
+        """End the appends. Adds the last time index entry, like Kafka at a roll and at a close."""
+        if self._max_timestamp is not None:  # None if nothing was appended since the indexes were loaded
+            self.time_index.maybe_append(self._max_timestamp, self.max_timestamp_offset)
+        self.trim()
+        self.is_sealed = True
+
+    def unseal(self) -> None:
+        """Make the segment the active one again, after a truncation."""
+        self.is_sealed = False
+
+    # -- indexes --
+
+    @property
+    def offset_index(self) -> OffsetIndex:
+        index = self._offset_index
+        if index is None:
+            self._load_indexes()
+            index = self._offset_index
+            assert index is not None
+        return index
+
+    @property
+    def time_index(self) -> TimeIndex:
+        index = self._time_index
+        if index is None:
+            self._load_indexes()
+            index = self._time_index
+            assert index is not None
+        return index
+
+    def _load_indexes(self) -> None:
+        try:
+            offset_index = OffsetIndex(self.base_offset, self._read_index(OFFSET_INDEX_SUFFIX))
+            offset_index.check(self.size)
+            time_index = TimeIndex(self.base_offset, self._read_index(TIME_INDEX_SUFFIX))
+            time_index.check()
+            self._offset_index, self._time_index = offset_index, time_index
+            self._check_end(time_index)
+        except CorruptIndex as error:
+            if self.size:  # an empty segment has none yet
+                _logger.warning("%s: %s; rebuilding its indexes", self.path, error)
+            self.rebuild_indexes()
+
+    def _check_end(self, time_index: TimeIndex) -> None:
+        """Raise CorruptIndex if the last time entry does not match the last batches.
+
+        Retention depends on that entry. The batches after the last offset entry are read once, for this check and for
+        `end`.
+        """
+        if not self.size:
+            if len(time_index):
+                raise CorruptIndex("the time index of an empty segment has entries")
+            return
+        timestamp, offset = time_index.last_entry()
+        offset_index = self._offset_index
+        position = self._checked(*offset_index.lookup(1 << 62)) if offset_index is not None else 0
+        if self._time_index is not time_index:
+            return  # the offset index was wrong, and both were rebuilt
+        is_found = timestamp == NO_TIMESTAMP
+        next_offset, end = self.base_offset, position
+        largest = last_at = 0
+        for at, header in self.headers(position, self.size):
+            next_offset, end = header[0] + header[6] + 1, at + header[1] + LOG_OVERHEAD
+            largest, last_at = max(largest, end - at), at
+            if header[8] > timestamp:
+                raise CorruptIndex(f"the time index ends with timestamp {timestamp}, but a batch has {header[8]}")
+            is_found = is_found or (header[8] == timestamp and header[0] <= offset < next_offset)
+        if last_at - position > 4 * self.index_interval_bytes + 2 * largest:
+            raise CorruptIndex(f"the index has no entry after byte {position}")
+        self._end = self.size, next_offset, end
+        if not is_found and not self._has_timestamp(timestamp, offset):
+            raise CorruptIndex(f"the time index ends with timestamp {timestamp}, which offset {offset} does not have")
+
+    def _has_timestamp(self, timestamp: int, offset: int) -> bool:
+        """Whether the batch with `offset` has that max timestamp."""
+        found = self.find(offset, self.size)
+        if found is None:
+            return False
+        for _, header in self.headers(found[0], self.size):
+            return header[8] == timestamp and header[0] <= offset
+        return False
+
+    def time_lookup(self, timestamp: int) -> int:
+        """The offset up to which no record has a higher timestamp. The index entry is checked against its batch."""
+        found, offset = self.time_index.lookup(timestamp)
+        if found != NO_TIMESTAMP and not self._has_timestamp(found, offset):
+            _logger.warning("%s: wrong time index; rebuilding its indexes", self.path)
+            self.rebuild_indexes()
+            offset = self.time_index.lookup(timestamp)[1]
+        return offset
+
+    def upper_bound(self, position: int) -> int | None:
+        """An offset above all batches that start before `position`, from the index; None if it has no entry from there
+        on.
+        """
+        while (entry := self.offset_index.entry_from(position)) is not None:
+            if self._checked(*entry) == entry[1]:
+                return entry[0]
+        return None
+
+    def _read_index(self, suffix: str) -> bytes:
+        try:
+            return self._disk.read(self._stem + suffix)
+        except FileNotFoundError:
+            raise CorruptIndex(f"{self._stem}{suffix} is missing") from None
+
+    def reset(self) -> None:
+        """Empty the indexes and set the size to 0, to append the batches again. The file does not change."""
+        self._offset_index = OffsetIndex(self.base_offset)
+        self._time_index = TimeIndex(self.base_offset)
+        self._max_timestamp = NO_TIMESTAMP
+        self.max_timestamp_offset = self.base_offset
+        self.bytes_since_index_entry = 0
+        self.size = 0
+        self._end = None
+
+    def take(self, part: ValidPart) -> None:
+        """Reduce the segment to its valid part: truncate the file, and rebuild the transaction index."""
+        if part.size < self.file.size():
+            self.file.truncate(part.size)
+            self.file.fsync()  # as in `truncate`
+        self._view = self._end = None
+        self._offset_index, self._time_index = part.offset_index, part.time_index
+        self._max_timestamp, self.max_timestamp_offset = part.max_timestamp, part.max_timestamp_offset
+        self.rolling_timestamp = part.first_timestamp
+        self.bytes_since_index_entry = part.bytes_since_index_entry
+        self.size = self.written_size = part.size
+        self._note_fullness()
+        self.txn_index.replace(part.aborted)
+
+    def cut_tail(self, position: int) -> None:
+        """Remove what follows the last whole batch."""
+        self.file.truncate(position)
+        self.file.fsync()  # as in `truncate`
+        self.size = self.written_size = position
+        self._view = self._end = None
+
+    def rebuild_indexes(self) -> None:
+        """Rebuild both indexes from the batch headers."""
+        size = self.size
+        self.reset()
+        previous = self.base_offset - 1
+        for _, header in self.headers(0, size):
+            last_offset = header[0] + header[6]
+            if previous < last_offset <= self.base_offset + _OFFSET_SPAN_MAX:
+                previous = last_offset
+                self.append(header[1] + LOG_OVERHEAD, last_offset, header[8])
+            else:
+                # A damaged batch that was not truncated. Lookups reach it from the batch before.
+                self.size += header[1] + LOG_OVERHEAD
+        self.size = size
+        self.time_index.maybe_append(self.max_timestamp, self.max_timestamp_offset)
+
+    @property
+    def max_timestamp(self) -> int:
+        """The highest timestamp in the segment, -1 if there is none; `max_timestamp_offset` is its offset."""
+        if self._max_timestamp is None:
+            self._max_timestamp, self.max_timestamp_offset = self.time_index.last_entry()
+        return self._max_timestamp
+
+    @property
+    def largest_timestamp(self) -> int:
+        """The start of `retention.ms`: the highest timestamp, or without one the time of the last write, as in Kafka.
+
+        Raises OSError.
+        """
+        if self.max_timestamp >= 0:
+            return self.max_timestamp
+        return self._disk.modified_ms(self.path) or self.created_ms
+
+    def end(self) -> tuple[int, int]:
+        """(next offset, end in bytes) of the last whole batch, from the headers after the last index entry."""
+        index = self.offset_index
+        if self._end is not None and self._end[0] == self.size:
+            return self._end[1:]
+        offset, end = self.base_offset, self._checked(*index.lookup(1 << 62))
+        for position, header in self.headers(end, self.size):
+            offset, end = header[0] + header[6] + 1, position + header[1] + LOG_OVERHEAD
+        return offset, end
+
+    def next_offset(self) -> int:
+        """The next offset after the last whole batch; the base offset if there is none."""
+        return self.end()[0]
+
+    @property
+    def first_timestamp(self) -> int:
+        """The max timestamp of the first batch; -1 if there is none."""
+        if self.rolling_timestamp is None:
+            if self.size < HEADER.size:
+                return NO_TIMESTAMP
+            self.rolling_timestamp = int(HEADER.unpack_from(self.peek(0, HEADER.size))[8])
+        return self.rolling_timestamp
+
+    def index_writes(self) -> Callable[[], None] | None:
+        """A job that updates and syncs the index files, for any thread. None if they are up to date."""
+        jobs: list[tuple[str, int, bytes]] = []
+        if self._offset_index is not None and (rows := self._offset_index.unwritten()) is not None:
+            jobs.append((self._stem + OFFSET_INDEX_SUFFIX, *rows))
+        if self._time_index is not None and (rows := self._time_index.unwritten()) is not None:
+            jobs.append((self._stem + TIME_INDEX_SUFFIX, *rows))
+        return IndexWrites(self._disk, self.path, jobs) if jobs else None
+
+    def find(self, offset: int, end: int, *, is_read: bool = False) -> tuple[int, int, int] | None:
+        """`find_from` the position that the index has for `offset`."""
+        return self.find_from(self._checked(*self.offset_index.lookup(offset)), offset, end, is_read)
+
+    def boundary(self, start: int, limit: int) -> int:
+        """The last batch boundary at or before `limit`, and at least `start`, which is a boundary too."""
+        return self.boundary_from(max(start, self._checked(*self.offset_index.floor_position(limit))), limit)
+
+    def _checked(self, offset: int, position: int) -> int:
+        """`position` of the index entry for `offset`, if a batch that ends with `offset` starts there.
+
+        A wrong index would make reads return wrong bytes. It is rebuilt, and this search starts at position 0.
+        """
+        if position == 0:
+            return 0
+        span = self.peek(position, SPAN.size) if 0 < position < self.size else b""
+        if len(span) == SPAN.size:
+            base_offset, length, magic, delta = SPAN.unpack_from(span)
+            if (
+                base_offset + (delta if magic >= MAGIC else 0) == offset
+                and 0 <= magic <= MAGIC
+                and 0 < length <= self.size - position - LOG_OVERHEAD
+            ):
+                return position
+        _logger.warning("%s: wrong offset index; rebuilding its indexes", self.path)
+        self.rebuild_indexes()
+        return 0
+
+    # -- files --
+
+    def forget(self, offset: int, position: int) -> None:
+        """Exclude the batches from `position` on, which start at `offset`. No file changes."""
+        self.size = position
+        self.written_size = min(self.written_size, position)
+        self.offset_index.truncate_to(offset)
+        self.time_index.truncate_to(offset)
+        self.bytes_since_index_entry = 0
+        self.is_index_full = False
+        self._end = None
+        # The time index has the highest timestamp up to the last entry of the offset index.
+        self._max_timestamp, self.max_timestamp_offset = self.time_index.last_entry()
+        start = self._checked(*self.offset_index.lookup(offset))
+        for _, header in self.headers(start, position):
+            if header[8] > self._max_timestamp:
+                self._max_timestamp, self.max_timestamp_offset = header[8], header[0] + header[6]
+        if position == 0:
+            self.rolling_timestamp = None

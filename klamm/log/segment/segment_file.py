@@ -1,0 +1,255 @@
+"""The `.log` file of a segment: its descriptor, its mapping and the headers of its batches.
+
+Large reads are views of the mapped file, which only the kernel touches, and small ones are copies. A file is never
+shortened where a view of it may still be in use.
+"""
+
+from __future__ import annotations
+
+import errno
+import struct
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, Final
+
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.records import HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC, MAGIC_AT, batches
+from klamm.log.segment.lent_views import LentViews
+from klamm.log.segment.open_segments import OPENED
+from klamm.log.segment.segment_names import DELETED_SUFFIX, LOG_SUFFIX, SUFFIXES, file_stem
+from klamm.system.descriptors import is_short
+
+if TYPE_CHECKING:
+    from klamm.log.disk.buffers import Buffer
+    from klamm.log.disk.disk import Disk, File
+
+_INT64: Final = struct.Struct(">q")
+_INT32: Final = struct.Struct(">i")
+SPAN: Final = struct.Struct(">qi4xb6xi")
+"""base offset, batch length, magic, last offset delta: the fields for finding a batch."""
+_WINDOW_BYTES: Final = 8192
+_MAP_FROM_BYTES: Final = 65536
+"""Reads from this size on map the file: copying into fresh memory takes longer."""
+MESSAGE_SIZE_MIN: Final = 26
+"""The smallest batch: a message of version 0 without key and value."""
+
+BatchHeader = tuple[int, int, int, int, int, int, int, int, int, int, int, int, int]
+"""The fields of `records.HEADER`."""
+
+
+class SegmentFile:
+    """A file of whole batches. `size` includes batches whose write is pending, `written_size` does not."""
+
+    __slots__ = (
+        "__weakref__",
+        "_disk",
+        "_file",
+        "_lent_end",
+        "_lent_views",
+        "_stem",
+        "_view",
+        "is_preallocated",
+        "is_sealed",
+        "size",
+        "written_size",
+    )
+
+    def __init__(self, disk: Disk, directory: str, base_offset: int, size: int) -> None:
+        self._disk = disk
+        self._stem = f"{directory}/{file_stem(base_offset)}"
+        self.size = self.written_size = size
+        self.is_sealed = False
+        self.is_preallocated = False
+        self._file: File | None = None
+        self._view: memoryview | None = None
+        """The mapped file, with its size at that time."""
+        self._lent_end = 0
+        """The end of what reads got from `_view`."""
+        self._lent_views = LentViews()
+
+    @property
+    def path(self) -> str:
+        return self._stem + LOG_SUFFIX
+
+    def path_of(self, suffix: str) -> str:
+        """The path of the segment's file with that suffix."""
+        return self._stem + suffix
+
+    @property
+    def file(self) -> File:
+        """The `.log` file, opened when first needed."""
+        file = self._file
+        if file is None:
+            file = self._file = self._disk.open(self.path)
+            if self.is_sealed:
+                OPENED.add(self)
+        return file
+
+    # -- reading --
+
+    def peek(self, position: int, size: int) -> bytes:
+        """A copy of up to `size` bytes at `position`, for use in this process. Raises OSError."""
+        return self.file.pread(size, position)
+
+    def lend(self, position: int, size: int) -> Buffer:
+        """`size` bytes at `position`, for sending: a view of the mapped file, or a copy if there are few.
+
+        Only the kernel may touch a view. A page that the disk cannot read makes `send` fail, but would end this process
+        if touched here. Raises OSError.
+        """
+        if self._disk.is_memory:
+            # A view of a file in memory copies all of it.
+            if not self.is_sealed or self.written_size < self.size:
+                return self.peek(position, size)
+        elif size < _MAP_FROM_BYTES or not OPENED.may_map:
+            return self.peek(position, size)
+        end = position + size
+        view = self._view
+        if view is None or end > len(view):
+            self._drop_view()
+            try:
+                view = self._view = self.file.view()
+            except OSError as error:
+                # A mapping has its own file descriptor, and the shared folders of virtual machines have no mappings.
+                if is_short(error) or error.errno in (errno.EINVAL, errno.ENODEV):
+                    return self.peek(position, size)
+                raise
+            if not self._disk.is_memory:
+                OPENED.add(self)
+        if end > self._lent_end:
+            self._lent_end = end
+        return view[position:end]
+
+    def _drop_view(self) -> None:
+        """Map the file again for the next read. The kernel unmaps it when the last lent view is released."""
+        view, self._view = self._view, None
+        if view is not None:
+            self._lent_views.add(view, self._lent_end)
+        self._lent_end = 0
+
+    def is_lent_beyond(self, position: int) -> bool:
+        """Whether a view of the file beyond `position` may still be in use."""
+        self._drop_view()
+        return self._lent_views.reach_beyond(position)
+
+    def headers(self, position: int, end: int) -> Iterator[tuple[int, BatchHeader]]:
+        """(position, header) of the batches from `position`, a batch boundary, to `end`; stops at an incomplete one."""
+        window, start = b"", position
+        unpack = HEADER.unpack_from
+        while position + MESSAGE_SIZE_MIN <= end:
+            at = position - start
+            if at + HEADER_SIZE > len(window):
+                start, at = position, 0
+                window = self.peek(position, min(65536, end - position))
+                if len(window) < MESSAGE_SIZE_MIN:
+                    return
+            if window[at + MAGIC_AT] < MAGIC:
+                size = self.batch_size_at(position)
+                if size < MESSAGE_SIZE_MIN or position + size > end:
+                    return
+                header = _legacy_header(self.peek(position, size))
+            elif len(window) - at < HEADER_SIZE:
+                return
+            else:
+                header = unpack(window, at)
+                size = header[1] + LOG_OVERHEAD
+                if size < HEADER_SIZE or position + size > end:
+                    return
+            yield position, header
+            position += size
+
+    def batch_size_at(self, position: int) -> int:
+        """The size of the batch at `position`."""
+        return int(_INT32.unpack_from(self.peek(position, 12), 8)[0]) + 12
+
+    def base_offset_at(self, position: int) -> int:
+        """The base offset of the batch at `position`."""
+        return int(_INT64.unpack_from(self.peek(position, 8))[0])
+
+    def find_from(self, position: int, offset: int, end: int, is_read: bool) -> tuple[int, int, int] | None:
+        """(position, size, base offset) of the first batch before `end` with `offset` or a later one, from `position`
+        on, a batch boundary.
+
+        `is_read`: an invalid batch raises KafkaError (CORRUPT_MESSAGE), so that a consumer does not skip it.
+        """
+        unpack = SPAN.unpack_from
+        while position < end:
+            window = self.peek(position, _WINDOW_BYTES)
+            stop = len(window) - SPAN.size
+            at = 0
+            while at <= stop:
+                base_offset, length, magic, delta = unpack(window, at)
+                if magic < 2:
+                    delta = 0
+                if length < MESSAGE_SIZE_MIN - LOG_OVERHEAD:
+                    if is_read and position + at < end:
+                        raise KafkaError(
+                            errors.CORRUPT_MESSAGE, f"{self.path} has a batch of length {length} at {position + at}"
+                        )
+                    return None
+                if base_offset + delta >= offset:
+                    return (position + at, length + 12, base_offset) if position + at < end else None
+                at += length + 12
+            if at == 0:
+                return None
+            position += at
+        return None
+
+    def boundary_from(self, position: int, limit: int) -> int:
+        """The last batch boundary at or before `limit`, from `position` on, which is one too."""
+        unpack = SPAN.unpack_from
+        while True:
+            window = self.peek(position, _WINDOW_BYTES)
+            stop = len(window) - SPAN.size
+            at = 0
+            while at <= stop:
+                after = at + int(unpack(window, at)[1]) + 12
+                if position + after > limit or after <= at:
+                    return position + at
+                at = after
+            if at == 0 or position + at >= self.size:
+                return position + at
+            position += at
+
+    # -- files --
+
+    def preallocate(self, size: int) -> None:
+        """Reserve the file's space (`preallocate`); `trim` releases what was not needed."""
+        self.file.preallocate(size)
+        self.is_preallocated = True
+
+    def trim(self) -> None:
+        if self.is_preallocated:
+            self._drop_view()  # it reaches beyond the new end; lent views do not
+            self.file.truncate(self.size)
+            self.is_preallocated = False
+
+    def rename_to_deleted(self, suffixes: Iterable[str] = SUFFIXES) -> list[str]:
+        """Add the suffix of deleted files; returns the new paths. Mapped files stay readable."""
+        renamed = []
+        for suffix in suffixes:
+            path = self._stem + suffix
+            try:
+                self._disk.rename(path, path + DELETED_SUFFIX)
+            except FileNotFoundError:
+                continue  # never written, or just removed by `IndexWrites`
+            renamed.append(path + DELETED_SUFFIX)
+        return renamed
+
+    def release_files(self) -> None:
+        """Unmap the file, and close it unless it still grows."""
+        self._drop_view()
+        if self.is_sealed and self.written_size == self.size:
+            self.close()
+
+    def close(self) -> None:
+        """Close the file descriptor; the next use opens the file again."""
+        file, self._file = self._file, None
+        if file is not None:
+            file.close()
+
+
+def _legacy_header(message: Buffer) -> BatchHeader:
+    """The header that corresponds to a message of version 0 or 1."""
+    header = next(batches(message))
+    return header[:13]

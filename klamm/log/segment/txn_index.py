@@ -1,0 +1,115 @@
+"""The aborted transactions of a segment (`.txnindex`), for `read_committed` consumers.
+
+Entries have 34 bytes: int16 version 0, int64 producer id, first offset, last offset (of the marker), last stable offset
+at that time. Only aborted transactions have one, in the segment of their marker; most segments have no such file.
+"""
+
+from __future__ import annotations
+
+import struct
+from bisect import bisect_left
+from collections.abc import Callable
+from operator import attrgetter
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from klamm.log.segment.index_entries import CorruptIndex
+
+if TYPE_CHECKING:
+    from klamm.log.disk.disk import Disk
+
+_ENTRY: Final = struct.Struct(">hqqqq")
+
+
+class AbortedTxn(NamedTuple):
+    """One aborted transaction of this partition. Both offsets are inclusive; the last one is the marker's."""
+
+    producer_id: int
+    first_offset: int
+    last_offset: int
+    last_stable_offset: int
+
+
+def encode(entries: list[AbortedTxn]) -> bytes:
+    """The content of the file."""
+    return b"".join(_ENTRY.pack(0, *aborted) for aborted in entries)
+
+
+class TxnIndex:
+    """The entries of one segment, oldest marker first. Appends are written at once, as they are rare."""
+
+    __slots__ = ("_disk", "_entries", "_path", "is_dirty")
+
+    def __init__(self, disk: Disk, path: str) -> None:
+        self._disk = disk
+        self._path = path
+        self._entries: list[AbortedTxn] | None = None
+        self.is_dirty = False
+        """Whether the file has unsynced entries. The code that syncs the file resets this."""
+
+    @property
+    def entries(self) -> list[AbortedTxn]:
+        """All entries. Raises CorruptIndex."""
+        if self._entries is None:
+            self._entries = self._read()
+        return self._entries
+
+    def reader(self) -> Callable[[], list[AbortedTxn]]:
+        """A function that returns all entries, for another thread. It does not change the index, which may change
+        meanwhile.
+        """
+        known = self._entries
+        return self._read if known is None else known.copy
+
+    def _read(self) -> list[AbortedTxn]:
+        try:
+            data = self._disk.read(self._path)
+        except FileNotFoundError:
+            data = b""
+        if len(data) % _ENTRY.size:
+            raise CorruptIndex(f"{self._path} has {len(data)} bytes, which is not a multiple of {_ENTRY.size}")
+        rows = list(_ENTRY.iter_unpack(data))
+        if any(row[0] != 0 for row in rows):
+            raise CorruptIndex(f"{self._path} has an entry with an unknown version")
+        return [AbortedTxn(*row[1:]) for row in rows]
+
+    def append(self, aborted: AbortedTxn) -> None:
+        entries = self.entries
+        file = self._disk.open(self._path, create=True)
+        try:
+            file.pwrite(_ENTRY.pack(0, *aborted), len(entries) * _ENTRY.size)
+        finally:
+            file.close()
+        entries.append(aborted)
+        self.is_dirty = True
+
+    @property
+    def path(self) -> str:
+        return self._path
+
+    def collect(self, fetch_offset: int, upper_bound: int) -> tuple[list[AbortedTxn], bool]:
+        """The aborted transactions that overlap [fetch_offset, upper_bound), and whether these are all."""
+        found: list[AbortedTxn] = []
+        entries = self.entries
+        for index in range(bisect_left(entries, fetch_offset, key=attrgetter("last_offset")), len(entries)):
+            aborted = entries[index]
+            if aborted.first_offset < upper_bound:
+                found.append(aborted)
+            if aborted.last_stable_offset >= upper_bound:
+                return found, True
+        return found, False
+
+    def truncate_to(self, offset: int) -> tuple[str, bytes] | None:
+        """Remove transactions with a marker at `offset` or above. Returns the file's path and content if it changes."""
+        keep = [aborted for aborted in self.entries if aborted.last_offset < offset]
+        if len(keep) == len(self.entries):
+            return None
+        self._entries = keep
+        return self._path, encode(keep)
+
+    def replace(self, entries: list[AbortedTxn]) -> None:
+        """Replace all entries, also in the file; without entries the file is removed."""
+        self._entries = list(entries)
+        if entries:
+            self._disk.write_atomic(self._path, encode(entries))
+        else:
+            self._disk.remove(self._path)

@@ -1,0 +1,107 @@
+"""The actions of a repair, each reported before it is executed, and moving bytes aside.
+
+Nothing is deleted that could be data: bytes are moved to a file next to their own, whose name ends with `.quarantine`
+and has their position. Kafka and klamm ignore such files, and delete them with their partition.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.log.disk.disk import Disk
+
+QUARANTINE_SUFFIX: Final = ".quarantine"
+_PIECE_BYTES: Final = 1 << 20
+
+MOVE_BYTES: Final = "move_bytes"
+MOVE_FILE: Final = "move_file"
+CUT: Final = "cut"
+DROP: Final = "drop"
+REBUILD: Final = "rebuild"
+WRITE: Final = "write"
+LEAVE: Final = "leave"
+"""Not an action: something that this repair cannot fix."""
+
+
+class Action(NamedTuple):
+    """One action. `quarantine` is the new file of the removed bytes."""
+
+    action: str
+    file: str
+    message: str
+    quarantine: str | None = None
+
+    def as_json(self) -> dict[str, Any]:
+        return {name: value for name, value in self._asdict().items() if value is not None}
+
+
+class Actions:
+    """Reports each action, and executes it unless this is a dry run."""
+
+    def __init__(self, disk: Disk, tell: Callable[[Action], None], is_dry_run: bool) -> None:
+        self.disk = disk
+        self.is_dry_run = is_dry_run
+        self.count = 0
+        self.left = 0
+        self._tell = tell
+
+    def do(self, action: Action, work: Callable[[], object]) -> None:
+        """Report an action, then execute it. Raises OSError."""
+        self.count += 1
+        self._tell(action)
+        if not self.is_dry_run:
+            work()
+
+    def leave(self, file: str, message: str) -> None:
+        """Report something that is not repaired."""
+        self.left += 1
+        self._tell(Action(LEAVE, file, message))
+
+    def move_file(self, path: str, message: str) -> None:
+        """Rename a file to keep it aside."""
+        target = self._free(path + QUARANTINE_SUFFIX)
+        directory = path.rpartition("/")[0]
+
+        def work() -> None:
+            self.disk.rename(path, target)
+            self.disk.fsync_directory(directory)
+
+        self.do(Action(MOVE_FILE, path, message, target), work)
+
+    def move_bytes(self, path: str, position: int, end: int, message: str) -> None:
+        """Copy [position, end) of a file to a synced file of its own. The caller removes the bytes."""
+        target = self._free(f"{path}.{position}-{end}{QUARANTINE_SUFFIX}")
+        what = f"{end - position} bytes at {position}: {message}"
+        self.do(Action(MOVE_BYTES, path, what, target), lambda: self._copy_to(path, position, end, target))
+
+    def _copy_to(self, path: str, position: int, end: int, target: str) -> None:
+        source, copy = self.disk.open(path), self.disk.open(target, create=True)
+        try:
+            copy_bytes(source, position, end, copy, 0)
+            copy.fsync()
+        finally:
+            source.close()
+            copy.close()
+        self.disk.fsync_directory(path.rpartition("/")[0])
+
+    def _free(self, path: str) -> str:
+        """`path`, with a number if an earlier repair has left a file of that name."""
+        stem, number, found = path.removesuffix(QUARANTINE_SUFFIX), 1, path
+        while self.disk.exists(found):
+            number += 1
+            found = f"{stem}.{number}{QUARANTINE_SUFFIX}"
+        return found
+
+
+def copy_bytes(source: Any, position: int, end: int, target: Any, at: int) -> int:
+    """Copy [position, end) of an open file to `at` of another; returns the next position there."""
+    while position < end:
+        data = source.pread(min(_PIECE_BYTES, end - position), position)
+        if not data:
+            break
+        target.pwrite(data, at)
+        position += len(data)
+        at += len(data)
+    return at

@@ -1,0 +1,76 @@
+"""Repairs a data directory: its partitions, and then checkpoints with offsets beyond their logs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from klamm.log.dirs import checkpoint
+from klamm.log.tools.dump.data_files import partition_name
+from klamm.log.tools.repair.actions import WRITE, Action, Actions
+from klamm.log.tools.repair.partition_repair import PartitionPlan, repair_partition
+
+if TYPE_CHECKING:
+    from klamm.log.dirs.checkpoint import TopicPartition
+    from klamm.log.disk.disk import Disk
+    from klamm.log.tools.verify.directory_check import DirectoryChecked
+    from klamm.log.tools.verify.partition_check import PartitionChecked
+    from klamm.runtime.seams import Clock, Entropy
+
+Planner = Callable[[str, "PartitionChecked"], PartitionPlan | None]
+"""Returns the plan for (path of the partition directory, result of its check); None leaves the partition unchanged."""
+
+
+def repair_directory(
+    actions: Actions, checked: DirectoryChecked, plan_of: Planner, clock: Clock, entropy: Entropy
+) -> None:
+    """Repair a data directory after its check. No broker may use it. Raises OSError, KafkaError."""
+    ends: dict[TopicPartition, int] = {}
+    for name, partition in checked.partitions.items():
+        parsed = partition_name(name)
+        if parsed is None:
+            continue
+        plan = plan_of(f"{checked.path}/{name}", partition)
+        ends[parsed.topic, parsed.partition] = (
+            partition.end_offset if plan is None else repair_partition(actions, plan, clock, entropy)
+        )
+    for name in checked.malformed:
+        path = f"{checked.path}/{name}"
+        kept = {key: offset for key, offset in salvaged(actions.disk, path).items() if key in ends}
+        actions.move_file(path, "its format is invalid")
+        _write(actions, path, _lowered(name, kept, ends), f"the {len(kept)} readable entries")
+    for name, offsets in checked.checkpoints.items():
+        lowered = _lowered(name, offsets, ends)
+        if lowered != offsets:
+            partitions = ", ".join(f"{t}-{i}" for t, i in sorted(offsets) if lowered.get((t, i)) != offsets[t, i])
+            _write(actions, f"{checked.path}/{name}", lowered, f"{partitions}, limited to the ends of the logs")
+
+
+def _lowered(
+    name: str, offsets: dict[TopicPartition, int], ends: dict[TopicPartition, int]
+) -> dict[TopicPartition, int]:
+    """The offsets, limited to the end of each log. Entries of partitions that are not in the directory are kept."""
+    if name == checkpoint.LOG_START_OFFSET:
+        # A wrong start offset cannot be restored: without an entry, the log starts with its first segment.
+        return {key: offset for key, offset in offsets.items() if 0 <= offset <= ends.get(key, offset)}
+    return {key: max(0, min(offset, ends.get(key, offset))) for key, offset in offsets.items()}
+
+
+def salvaged(disk: Disk, path: str) -> dict[TopicPartition, int]:
+    """The lines of a damaged checkpoint that are certainly entries."""
+    found: dict[TopicPartition, int] = {}
+    for line in disk.read(path).decode("utf-8", "replace").split("\n")[2:-1]:
+        words = line.split(" ")
+        if (
+            len(words) == 3
+            and words[1].isascii()
+            and words[1].isdecimal()
+            and words[2].isascii()
+            and words[2].isdecimal()
+        ):
+            found[words[0], int(words[1])] = int(words[2])
+    return found
+
+
+def _write(actions: Actions, path: str, offsets: dict[TopicPartition, int], message: str) -> None:
+    actions.do(Action(WRITE, path, message), lambda: checkpoint.write_offsets(actions.disk, path, offsets))

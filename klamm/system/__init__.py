@@ -1,0 +1,4 @@
+"""What klamm needs of the operating system: sockets, descriptors and text files.
+
+Begin with `tcp.py`.
+"""

@@ -1,0 +1,304 @@
+"""Listening TCP sockets. Connections are accepted while file descriptors are free, and stay in the backlog otherwise.
+
+The system gives each new descriptor the lowest free number, so the number of an accepted connection shows how many are
+in use. The last ones are reserved for files: a node that cannot open a file loses a log directory.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import logging
+import os
+import resource
+import socket
+import ssl
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Final, cast
+
+log = logging.getLogger(__name__)
+
+BACKLOG: Final = 511
+"""Connections that the system queues until they are accepted."""
+HANDSHAKE_S: Final = 30.0
+"""The time for a client to finish the TLS handshake."""
+_ALERT_S: Final = 1.0
+"""The time for a client to read the alert of a failed handshake."""
+_READS_AFTER_ALERT: Final = 16
+_ACCEPTS_PER_TURN: Final = 64
+"""The limit per turn of the event loop, so that new clients do not delay others."""
+_PORT_ATTEMPTS: Final = 20
+_ANY_ADDRESS: Final = ("", "0.0.0.0", "::")
+"""As in Java, a wildcard means IPv4 and IPv6."""
+
+_RESERVED_DESCRIPTORS_MAX: Final = 4096
+_SHORTAGES: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+_RETRY_S: Final = 0.25
+_WARN_INTERVAL_S: Final = 60.0
+_Address = tuple[int, tuple[Any, ...]]
+"""Family, and the argument of `bind`."""
+_PAUSED, _SHORT = 1, 2
+"""Reasons not to accept connections, as bits."""
+
+
+def descriptors_for_clients() -> int:
+    """The number of descriptors that connections can use: a quarter is reserved for files."""
+    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return 1 << 62 if soft == resource.RLIM_INFINITY else soft - min(soft // 4, _RESERVED_DESCRIPTORS_MAX)
+
+
+def not_a_host(host: str) -> OSError:
+    """The error for an invalid host name: Python raises UnicodeError for labels of 0 or more than 63 characters."""
+    return OSError(errno.EADDRNOTAVAIL, f"{host!r} is not a valid host name")
+
+
+async def machine_name() -> str:
+    """The name of this machine in its network, as far as it knows."""
+    return await asyncio.get_running_loop().run_in_executor(None, socket.getfqdn)  # can wait for a name server
+
+
+async def bind(host: str, port: int) -> list[socket.socket]:
+    """Bind sockets to all addresses of `host`, with the same port, also if `port` is 0. Raises OSError."""
+    loop = asyncio.get_running_loop()
+    node = None if host in _ANY_ADDRESS else host
+    try:
+        found = await loop.getaddrinfo(node, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    except socket.gaierror as error:
+        raise OSError(errno.EADDRNOTAVAIL, f"cannot listen on {host}:{port}: {error.strerror}") from None
+    except UnicodeError:
+        raise not_a_host(host) from None
+    addresses: list[_Address] = list(dict.fromkeys((family, address) for family, _, _, _, address in found))
+    for _ in range(_PORT_ATTEMPTS):
+        try:
+            return _bind_all(addresses, is_optional=node is None)
+        except OSError as error:
+            if port or len(addresses) == 1 or error.errno != errno.EADDRINUSE:
+                raise
+    raise OSError(errno.EADDRINUSE, f"no port is free on all addresses of {host or 'this host'}: choose a port")
+
+
+def _bind_all(addresses: list[_Address], is_optional: bool) -> list[socket.socket]:
+    """Bind a socket to each address. `is_optional`: skip families that this machine does not support."""
+    sockets: list[socket.socket] = []
+    failure: OSError | None = None
+    try:
+        for family, (address, port, *rest) in sorted(addresses, key=lambda pair: pair[0]):
+            chosen = sockets[0].getsockname()[1] if sockets else port
+            try:
+                sockets.append(_bound(family, (address, port or chosen, *rest)))
+            except OSError as error:
+                if not is_optional or error.errno not in (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL):
+                    raise
+                failure = error
+        if not sockets and failure is not None:
+            raise failure
+    except BaseException:
+        for bound in sockets:
+            bound.close()
+        raise
+    return sockets
+
+
+def _bound(family: int, address: tuple[Any, ...]) -> socket.socket:
+    # Connections inherit the protocol number; asyncio needs it to set TCP_NODELAY.
+    bound = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+    try:
+        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if family == socket.AF_INET6:
+            bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        bound.bind(address)
+    except OSError as error:
+        bound.close()
+        raise cannot_listen(address, error) from None
+    return bound
+
+
+def cannot_listen(address: tuple[Any, ...], error: OSError) -> OSError:
+    """The same error with the address in its message."""
+    reason = (error.strerror or str(error)).lower()
+    return OSError(error.errno, f"cannot listen on {address[0]}:{address[1]}: {reason}")
+
+
+class _Handshake:
+    """Stands in for the TLS context of one connection, to send the alert that tells a client why it is refused.
+
+    asyncio and uvloop close the socket when a handshake fails, and drop what OpenSSL has written.
+    """
+
+    def __init__(self, context: ssl.SSLContext, accepted: socket.socket) -> None:
+        self._context, self._socket = context, accepted.dup()
+        self._alert = b""
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type[ssl.SSLContext]:  # type: ignore[override]
+        """uvloop checks the type. A subclass would create a context in OpenSSL for each connection."""
+        return ssl.SSLContext
+
+    def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, **options: Any) -> ssl.SSLObject:
+        tls = self._context.wrap_bio(incoming, outgoing, **options)
+
+        def do_handshake() -> None:
+            try:
+                type(tls).do_handshake(tls)
+            except ssl.SSLError as error:
+                # Only OpenSSL's own errors have an alert. After a later check, the output would complete the handshake.
+                if error.errno == ssl.SSL_ERROR_SSL:
+                    self._alert = outgoing.read()
+                raise
+            del tls.do_handshake
+
+        tls.do_handshake = do_handshake  # type: ignore[method-assign]
+        return tls
+
+    async def send_alert(self) -> None:
+        if not self._alert:
+            return
+        loop = asyncio.get_running_loop()
+        with suppress(OSError):  # also the timeout
+            async with asyncio.timeout(_ALERT_S):
+                await loop.sock_sendall(self._socket, self._alert)
+                self._socket.shutdown(socket.SHUT_WR)
+                # Closing with unread data resets the connection, and the client may lose the alert.
+                for _ in range(_READS_AFTER_ALERT):
+                    if not await loop.sock_recv(self._socket, 1 << 16):
+                        break
+
+    def close(self) -> None:
+        self._socket.close()
+
+
+class TcpListening:
+    """`klamm.runtime.seams.Listening` for bound sockets. `factory` creates a protocol for each connection."""
+
+    def __init__(
+        self,
+        sockets: list[socket.socket],
+        factory: Callable[[], asyncio.BaseProtocol],
+        backlog: int = BACKLOG,
+        tls: Callable[[], ssl.SSLContext] | None = None,
+    ) -> None:
+        self.port: int = sockets[0].getsockname()[1]
+        self._sockets = sockets
+        self._factory, self._tls = factory, tls
+        self._backlog = backlog
+        self._loop = asyncio.get_running_loop()
+        self._is_serving = False
+        self._reasons = 0
+        self._connecting: set[asyncio.Task[None]] = set()
+        self._timer: asyncio.TimerHandle | None = None
+        self._warned_s = -_WARN_INTERVAL_S
+
+    async def serve(self) -> None:
+        """Start accepting connections. Raises OSError."""
+        for listening in self._sockets:
+            listening.setblocking(False)
+            try:
+                listening.listen(self._backlog)
+            except OSError as error:  # two processes can bind a port until one of them listens
+                raise cannot_listen(listening.getsockname(), error) from None
+        self._is_serving = True
+        self._watch()
+
+    def pause(self) -> None:
+        """Accept no connections until `resume`. Clients wait in the backlog."""
+        self._pause_for(_PAUSED)
+
+    def resume(self) -> None:
+        self._resume_for(_PAUSED)
+
+    async def close(self) -> None:
+        """Stop listening. Existing connections stay, but not those in the TLS handshake."""
+        self._unwatch()
+        self._is_serving = False
+        if self._timer is not None:
+            self._timer.cancel()
+        for listening in self._sockets:
+            listening.close()
+        self._sockets = []
+        if self._tls is not None and self._connecting:
+            unfinished = list(self._connecting)
+            for connecting in unfinished:
+                connecting.cancel()
+            await asyncio.gather(*unfinished, return_exceptions=True)
+
+    def _watch(self) -> None:
+        if self._is_serving and not self._reasons:
+            for listening in self._sockets:
+                self._loop.add_reader(listening, self._accept, listening)
+
+    def _unwatch(self) -> None:
+        if self._is_serving and not self._reasons:
+            for listening in self._sockets:
+                self._loop.remove_reader(listening)
+
+    def _pause_for(self, reason: int) -> None:
+        self._unwatch()
+        self._reasons |= reason
+
+    def _resume_for(self, reason: int) -> None:
+        if self._reasons & reason:
+            self._reasons &= ~reason
+            self._watch()
+
+    def _accept(self, listening: socket.socket) -> None:
+        last = descriptors_for_clients()
+        for _ in range(_ACCEPTS_PER_TURN):
+            if self._reasons or not self._is_serving:
+                return
+            try:
+                accepted, _ = listening.accept()
+            except OSError as error:
+                # Other errors are about a single connection that was closed; Linux reports them here.
+                if error.errno in _SHORTAGES:
+                    self._wait_for_descriptors()
+                return
+            if accepted.fileno() >= last:
+                self._wait_for_descriptors()
+            connecting = self._loop.create_task(self._connect(self._factory(), accepted))
+            self._connecting.add(connecting)
+            connecting.add_done_callback(self._connecting.discard)
+
+    async def _connect(self, protocol: asyncio.BaseProtocol, accepted: socket.socket) -> None:
+        handshake = None
+        try:
+            try:
+                accepted.setblocking(False)
+                handshake = None if self._tls is None else _Handshake(self._tls(), accepted)
+                await self._loop.connect_accepted_socket(
+                    lambda: protocol,
+                    accepted,
+                    ssl=cast("ssl.SSLContext | None", handshake),
+                    ssl_handshake_timeout=None if handshake is None else HANDSHAKE_S,
+                )
+            except (OSError, asyncio.CancelledError) as error:  # TLS errors are OSErrors, too
+                accepted.close()
+                protocol.connection_lost(error if isinstance(error, OSError) else None)
+                if handshake is not None and isinstance(error, OSError):
+                    await handshake.send_alert()
+        finally:
+            if handshake is not None:
+                handshake.close()
+
+    def _wait_for_descriptors(self) -> None:
+        self._pause_for(_SHORT)
+        if self._loop.time() - self._warned_s >= _WARN_INTERVAL_S:
+            self._warned_s = self._loop.time()
+            log.warning(
+                "port %d accepts no more connections for now: more than %d file descriptors are in use, and the others "
+                "are reserved for files; raise the limit with ulimit -n",
+                self.port,
+                descriptors_for_clients(),
+            )
+        self._timer = self._loop.call_later(_RETRY_S, self._retry)
+
+    def _retry(self) -> None:
+        try:
+            lowest_free = os.dup(self._sockets[0].fileno())
+            os.close(lowest_free)
+        except OSError:
+            lowest_free = 1 << 62
+        if lowest_free < descriptors_for_clients():
+            self._resume_for(_SHORT)
+        else:
+            self._timer = self._loop.call_later(_RETRY_S, self._retry)

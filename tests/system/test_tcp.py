@@ -1,0 +1,160 @@
+"""Listening sockets: addresses, many clients, and a shortage of file descriptors."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import socket
+import sys
+
+import pytest
+
+from klamm.runtime.seams import TcpNetwork
+from klamm.system import tcp
+
+
+class Greeter(asyncio.Protocol):
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        transport.write(b"hello")  # type: ignore[attr-defined]
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        pass
+
+
+async def greeted(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    return await asyncio.open_connection("127.0.0.1", port)
+
+
+async def test_clients_wait_while_the_last_descriptors_are_kept_for_files(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(tcp, "_RETRY_S", 0.01)
+    listening = await TcpNetwork().listen(Greeter, "127.0.0.1", 0)
+    lowest_free = os.dup(0)
+    os.close(lowest_free)
+    limit = lowest_free + 20
+    monkeypatch.setattr(tcp, "descriptors_for_clients", lambda: limit)
+    clients = [await greeted(listening.port) for _ in range(20)]
+    reader, _ = clients[-1]
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(reader.readexactly(5), 0.05)
+    assert "ulimit" in caplog.text
+    file = os.open(os.devnull, os.O_RDONLY)
+    os.close(file)
+    limit = 1 << 62
+    assert await reader.readexactly(5) == b"hello"
+    for _, writer in clients:
+        writer.close()
+    await listening.close()
+
+
+async def test_many_clients_at_once_are_all_served() -> None:
+    listening = await TcpNetwork().listen(Greeter, "127.0.0.1", 0)
+    clients = await asyncio.gather(*(greeted(listening.port) for _ in range(200)))
+    for reader, writer in clients:
+        assert await reader.readexactly(5) == b"hello"
+        writer.close()
+    await listening.close()
+
+
+async def test_nothing_is_accepted_while_it_is_paused() -> None:
+    listening = await TcpNetwork().listen(Greeter, "127.0.0.1", 0)
+    listening.pause()
+    reader, writer = await greeted(listening.port)
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(reader.readexactly(1), 0.05)
+    listening.resume()
+    assert await reader.readexactly(5) == b"hello"
+    writer.close()
+    await listening.close()
+
+
+async def test_a_protocol_is_notified_of_a_failed_accept(monkeypatch: pytest.MonkeyPatch) -> None:
+    lost: asyncio.Future[Exception | None] = asyncio.get_running_loop().create_future()
+
+    class Lost(Greeter):
+        def connection_lost(self, exc: Exception | None) -> None:
+            lost.set_result(exc)
+
+    async def refuse(*arguments: object, **options: object) -> None:
+        raise OSError(errno.EBADF, "gone")
+
+    [bound] = await tcp.bind("127.0.0.1", 0)
+    listening = tcp.TcpListening([bound], Lost)
+    monkeypatch.setattr(asyncio.get_running_loop(), "connect_accepted_socket", refuse)
+    await listening.serve()
+    _, writer = await greeted(listening.port)
+    assert isinstance(await lost, OSError)
+    writer.close()
+    await listening.close()
+
+
+@pytest.mark.parametrize("host", ["", "0.0.0.0", "::"])
+async def test_a_wildcard_means_both_families_on_one_port(host: str) -> None:
+    sockets = await tcp.bind(host, 0)
+    families = {bound.family for bound in sockets}
+    assert socket.AF_INET in families and (socket.AF_INET6 in families or not socket.has_dualstack_ipv6())
+    assert len({bound.getsockname()[1] for bound in sockets}) == 1
+    for bound in sockets:
+        bound.close()
+
+
+@pytest.mark.skipif(not hasattr(socket, "TCP_INFO"), reason="needs Linux")
+async def test_the_backlog_is_as_long_as_the_network_says() -> None:
+    [bound] = await tcp.bind("127.0.0.1", 0)
+    listening = tcp.TcpListening([bound], Greeter, 7)
+    await listening.serve()
+    facts = bound.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 32)
+    assert int.from_bytes(facts[28:32], sys.byteorder) == 7
+    await listening.close()
+
+
+async def test_an_address_in_use_is_named() -> None:
+    [bound] = await tcp.bind("127.0.0.1", 0)
+    bound.listen()
+    port = bound.getsockname()[1]
+    with pytest.raises(OSError, match=f"127.0.0.1:{port}: address already in use"):
+        await tcp.bind("127.0.0.1", port)
+    bound.close()
+
+
+async def test_a_port_taken_after_the_bind_is_named() -> None:
+    [first] = await tcp.bind("127.0.0.1", 0)
+    port = first.getsockname()[1]
+    second = await TcpNetwork().listen(Greeter, "127.0.0.1", port, is_serving=False)
+    first.listen()
+    with pytest.raises(OSError, match=f"127.0.0.1:{port}: address already in use"):
+        await second.serve()
+    await second.close()
+    first.close()
+
+
+@pytest.mark.parametrize("host", ["a..b", "a" * 64])
+async def test_an_invalid_host_name_is_refused(host: str) -> None:
+    with pytest.raises(OSError, match="not a valid host name"):
+        await TcpNetwork().listen(Greeter, host, 0)
+    with pytest.raises(OSError, match="not a valid host name"):
+        await TcpNetwork().connect(Greeter, host, 1)
+
+
+def test_small_responses_are_sent_at_once_by_asyncio() -> None:
+    """Without TCP_NODELAY, the second write would wait for the acknowledgement of the first."""
+    found: list[bool] = []
+
+    class Noting(Greeter):
+        def connection_made(self, transport: asyncio.BaseTransport) -> None:
+            own = transport.get_extra_info("socket")
+            found.append(own.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY) != 0)
+            super().connection_made(transport)
+
+    async def connect() -> None:
+        listening = await TcpNetwork().listen(Noting, "127.0.0.1", 0)
+        reader, writer = await greeted(listening.port)
+        await reader.readexactly(5)
+        writer.close()
+        await listening.close()
+
+    with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
+        runner.run(connect())
+    assert found == [True]
