@@ -80,8 +80,8 @@ soak-mutants: $(STAMP)
 	for subject in transactions shares acls log; do $(BIN)/python -m tests.mutants $$subject || exit; done
 
 soak-compat: $(STAMP)
-	$(BIN)/python -m pytest compat --soak -n 3 --dist loadfile -p no:cacheprovider --ignore compat/image
-	$(BIN)/python -m pytest compat/proxy -p no:cacheprovider --target kafka
+	$(BIN)/python -m pytest compat --soak -n 3 --dist loadfile -p no:cacheprovider --ignore compat/features/image
+	$(BIN)/python -m pytest compat/features/proxy -p no:cacheprovider --target kafka
 
 soak-kills: $(STAMP)
 	$(BIN)/python -m compat.kill_loop --target klamm --rounds 20

@@ -18,11 +18,11 @@ _ROOT = Path(__file__).resolve().parent.parent
 if str(_ROOT) not in sys.path:
     sys.path.insert(0, str(_ROOT))
 
-from compat.client_libraries import Library  # noqa: E402
-from compat.external import DISPOSABLE_HELP, ExternalTarget, interrupt_on_signals  # noqa: E402
-from compat.guard.gate import NOT_CONFINED, gated  # noqa: E402
-from compat.java.tools import Tools  # noqa: E402
-from compat.targets import KafkaTarget, KlammTarget, Target  # noqa: E402
+from compat.clients.client_libraries import Library  # noqa: E402
+from compat.clients.java.tools import Tools  # noqa: E402
+from compat.harness.external import DISPOSABLE_HELP, ExternalTarget, interrupt_on_signals  # noqa: E402
+from compat.harness.targets import KafkaTarget, KlammTarget, Target  # noqa: E402
+from compat.kit.guard.gate import NOT_CONFINED, gated  # noqa: E402
 
 _KINDS: dict[str, Callable[[], KlammTarget | KafkaTarget]] = {"klamm": KlammTarget, "kafka": KafkaTarget}
 _TIMEOUT_S = 300

@@ -135,7 +135,7 @@ def test_every_served_api_has_message_handler_and_differential_case() -> None:
     from klamm.kproto.apis import APIS
     from klamm.server.network.api_table import ROWS
 
-    cases = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "compat/differential/cases").glob("*.py"))
+    cases = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "compat/kit/differential/cases").glob("*.py"))
     for key, row in ROWS.items():
         assert re.search(rf"\b{APIS[key].name}Request\b", cases), f"{APIS[key].name} has no case"
         if row.handler not in ("quorum_request", "controller_request"):  # handlers of several APIs

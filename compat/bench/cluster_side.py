@@ -10,11 +10,11 @@ from typing import Any, cast
 
 from compat.bench.measure import cpu_s, memory
 from compat.bench.side import KAFKA_HEAP, KAFKA_JVM, OVERRIDES, Side
-from compat.cluster import ClusterTarget
-from compat.cluster_kill.loaded_cluster import SETTINGS
-from compat.cluster_kill.wire import View, view
-from compat.kafka_cluster import KafkaCluster
-from compat.klamm_cluster import KlammCluster
+from compat.chaos.cluster_kill.loaded_cluster import SETTINGS
+from compat.chaos.cluster_kill.wire import View, view
+from compat.harness.cluster import ClusterTarget
+from compat.harness.kafka_cluster import KafkaCluster
+from compat.harness.klamm_cluster import KlammCluster
 
 NODES = 3
 IN_SYNC_MIN = "2"

@@ -13,7 +13,7 @@ from typing import Final
 from compat.bench.measure import memory
 from compat.bench.side import FRESH, Side
 from compat.bench.subject import Figures, Length, Subject
-from compat.kafka_jars import program
+from compat.harness.kafka_jars import program
 
 KINDS: Final = ("classic", "consumer", "share", "streams")
 SIZES: Final = (100, 1000)

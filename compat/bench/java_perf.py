@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 import subprocess
 
-from compat import kafka_jars
 from compat.bench.side import RUN_TIMEOUT_S, Side
 from compat.bench.subject import Figures, Length, Subject
+from compat.harness import kafka_jars
 
 RECORD_BYTES = 1000
 _SENT = re.compile(r"^(\d+) records sent, .*\(([\d.]+) MB/sec\)")

@@ -9,8 +9,8 @@ from typing import Final
 from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, ResourcePatternType, ResourceType
 
 from compat.bench.side import Side, Target
-from compat.ports import free_port
-from compat.targets import KafkaTarget
+from compat.harness.ports import free_port
+from compat.harness.targets import KafkaTarget
 from klamm.presets.certificates import certificates
 
 TLS, ACLS = "tls", "acls"

@@ -16,7 +16,7 @@ from compat.bench.produce import Produce16k, TinyProduce
 from compat.bench.side import OVERRIDES, Side
 from compat.bench.startup import REST_S
 from compat.bench.subject import Figures, Length, Subject
-from compat.targets import KlammTarget
+from compat.harness.targets import KlammTarget
 
 SERVICES: Final = ("registry", "rest", "metrics", "console", "http")
 """`http` runs all of them."""

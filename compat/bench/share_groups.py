@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from compat.bench.side import Side
 from compat.bench.subject import Figures, Length, Subject
-from compat.waiting import wait_until
+from compat.harness.waiting import wait_until
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from klamm.kproto.messages.initialize_share_group_state import (
     InitializeShareGroupStateRequest,

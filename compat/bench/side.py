@@ -18,8 +18,8 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
 from compat.bench.measure import cpu_s
-from compat.drive.build import go_program
-from compat.targets import KafkaTarget, KlammTarget
+from compat.clients.drive.build import go_program
+from compat.harness.targets import KafkaTarget, KlammTarget
 
 Target = KlammTarget | KafkaTarget
 

@@ -19,19 +19,19 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
 
-from compat import providers
-from compat.access import MECHANISMS, Access
-from compat.differential.card import Card
-from compat.differential.cases import SPECIAL, CaseFunction, all_cases
-from compat.differential.drawing import NAMES
-from compat.differential.known import KNOWN
-from compat.external import DISPOSABLE_HELP, ExternalTarget, interrupt_on_signals
-from compat.kafka_jars import MissingTool
+from compat.clients.suites import Suite, all_suites
+from compat.harness import providers
+from compat.harness.access import MECHANISMS, Access
+from compat.harness.external import DISPOSABLE_HELP, ExternalTarget, interrupt_on_signals
+from compat.harness.kafka_jars import MissingTool
 from compat.kit import html, pairs, suite_runs, text
 from compat.kit.coverage import Errors, coverage
+from compat.kit.differential.card import Card
+from compat.kit.differential.cases import SPECIAL, CaseFunction, all_cases
+from compat.kit.differential.drawing import NAMES
+from compat.kit.differential.known import KNOWN
 from compat.kit.random_search import search
 from compat.kit.running import run_case
-from compat.suites import Suite, all_suites
 from klamm.system.text_files import decode_text
 
 SLOW = (

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from compat.harness.providers import OwnedTarget, make
 from compat.kit.pairs import SETTINGS
-from compat.providers import OwnedTarget, make
 
 
 def _running(name: str) -> Iterator[OwnedTarget]:

@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from compat.differential.card import Card
-from compat.differential.run import Step
+from compat.kit.differential.card import Card
+from compat.kit.differential.run import Step
 from compat.kit.pairs import Pair, Served
 from klamm.kproto import errors
 from klamm.kproto.apis import APIS

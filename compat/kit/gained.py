@@ -10,7 +10,7 @@ import sys
 from collections.abc import Iterable
 from pathlib import Path
 
-from compat.suites import all_suites, read_list
+from compat.clients.suites import all_suites, read_list
 
 
 def add(path: Path, tests: Iterable[str]) -> None:

@@ -8,14 +8,14 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Final, NamedTuple
 
-from compat import providers
-from compat.access import OPEN, Access, connect
-from compat.differential.run import ON_CONTROLLER, Plan
-from compat.external import ExternalTarget
-from compat.guard.rules import Guard, new_prefix
+from compat.harness import providers
+from compat.harness.access import OPEN, Access, connect
+from compat.harness.external import ExternalTarget
+from compat.harness.providers import OwnedTarget
+from compat.harness.targets import ProcessTarget
 from compat.kit import users
-from compat.providers import OwnedTarget
-from compat.targets import ProcessTarget
+from compat.kit.differential.run import ON_CONTROLLER, Plan
+from compat.kit.guard.rules import Guard, new_prefix
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 
 SETTINGS: Final[Mapping[str, str]] = {
@@ -79,7 +79,7 @@ def _common(left: Served, right: Served) -> Served:
 
 
 class Wanted(NamedTuple):
-    """What to compare, by the names of compat/providers.py."""
+    """What to compare, by the names of compat/harness/providers.py."""
 
     left: str
     right: str

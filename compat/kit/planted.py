@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable, Generator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from compat.providers import PlainKlamm
+from compat.harness.providers import PlainKlamm
 from klamm.cli.main import main as klamm_main
 from klamm.kproto import errors
 from klamm.runtime.steps import Work

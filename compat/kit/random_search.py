@@ -7,17 +7,17 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NamedTuple
 
-from compat.differential.card import Card
-from compat.differential.cases.groups import create_internal_topics
-from compat.differential.comparing import Difference, compare, describe, place
-from compat.differential.drawing import NAMES, Draws, Pools, is_ambiguous, lowest, smaller
-from compat.differential.known import explanation
-from compat.differential.run import NotServed, Plan, Run, Skipped, Step, fit
-from compat.guard.client import Unsuitable
-from compat.guard.rules import Refused
+from compat.harness.providers import OwnedTarget
+from compat.kit.differential.card import Card
+from compat.kit.differential.cases.groups import create_internal_topics
+from compat.kit.differential.comparing import Difference, compare, describe, place
+from compat.kit.differential.drawing import NAMES, Draws, Pools, is_ambiguous, lowest, smaller
+from compat.kit.differential.known import explanation
+from compat.kit.differential.run import NotServed, Plan, Run, Skipped, Step, fit
+from compat.kit.guard.client import Unsuitable
+from compat.kit.guard.rules import Refused
 from compat.kit.pairs import Pair
 from compat.kit.running import without_skipped
-from compat.providers import OwnedTarget
 from klamm.kproto.catalog import message_class
 from klamm.kproto.schema import Message
 from klamm.proxy.normal import normal_form

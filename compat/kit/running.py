@@ -7,14 +7,14 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
-from compat.differential.cases import CaseFunction
-from compat.differential.comparing import Difference, compare
-from compat.differential.run import NotServed, Plan, Run, Skipped, Step
-from compat.external import ExternalTarget
-from compat.guard.client import Unsuitable
-from compat.guard.rules import Refused
+from compat.harness.external import ExternalTarget
+from compat.harness.providers import OwnedTarget
+from compat.kit.differential.cases import CaseFunction
+from compat.kit.differential.comparing import Difference, compare
+from compat.kit.differential.run import NotServed, Plan, Run, Skipped, Step
+from compat.kit.guard.client import Unsuitable
+from compat.kit.guard.rules import Refused
 from compat.kit.pairs import Pair
-from compat.providers import OwnedTarget
 
 STOPPED = "stopped"
 """The API of a step that says why a case could not go on."""

@@ -11,12 +11,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from compat.external import ExternalTarget
-from compat.guard.gate import INVALID_NAME, NOT_CONFINED, gated
+from compat.clients.suites import Result, Suite, judge
+from compat.harness.external import ExternalTarget
+from compat.harness.providers import OwnedTarget
+from compat.harness.targets import Target
+from compat.kit.guard.gate import INVALID_NAME, NOT_CONFINED, gated
 from compat.kit.pairs import Wanted
-from compat.providers import OwnedTarget
-from compat.suites import Result, Suite, judge
-from compat.targets import Target
 
 _SETTINGS: dict[str, str] = {}
 BADLY = "the suite itself"

@@ -8,15 +8,15 @@ from typing import Any
 
 import pytest
 
-from compat.differential.card import Card
-from compat.differential.comparing import compare
-from compat.differential.drawing import Draws, smaller
-from compat.differential.run import CLOSED, Plan, Step
+from compat.clients.suites import Result, Suite
 from compat.kit import html, suite_runs, text
 from compat.kit.coverage import Errors
+from compat.kit.differential.card import Card
+from compat.kit.differential.comparing import compare
+from compat.kit.differential.drawing import Draws, smaller
+from compat.kit.differential.run import CLOSED, Plan, Step
 from compat.kit.gained import add
 from compat.kit.pairs import Wanted
-from compat.suites import Result, Suite
 from klamm.cli.main import main
 from klamm.client.sasl_login import scram_proof
 from klamm.kproto.messages.fetch import FetchRequest

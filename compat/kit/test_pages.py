@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from compat.differential.cases import all_cases
-from compat.differential.known import KNOWN
+from compat.clients.suites import all_suites
 from compat.kit import pages
+from compat.kit.differential.cases import all_cases
+from compat.kit.differential.known import KNOWN
 from compat.kit.text import not_passed
-from compat.suites import all_suites
 
 REPORT = json.loads(pages.KLAMM.read_text())
 ITSELF = json.loads(pages.ITSELF.read_text())

@@ -6,13 +6,13 @@ from itertools import count
 
 import pytest
 
-from compat.differential.card import Card
-from compat.differential.cases import all_cases
-from compat.differential.known import KNOWN
+from compat.harness.providers import OwnedTarget, PlainKlamm, klamm_defaults
+from compat.kit.differential.card import Card
+from compat.kit.differential.cases import all_cases
+from compat.kit.differential.known import KNOWN
 from compat.kit.pairs import SETTINGS, pair_of
 from compat.kit.planted import FAULTS, PlantedKlamm
 from compat.kit.running import Ran, run_case
-from compat.providers import OwnedTarget, PlainKlamm, klamm_defaults
 
 CASES = all_cases()
 pytestmark = pytest.mark.needs("java", "mvn")

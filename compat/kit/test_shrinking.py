@@ -8,12 +8,12 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
-from compat.differential.card import Card
+from compat.harness.providers import PlainKlamm, klamm_defaults
 from compat.kit import text
+from compat.kit.differential.card import Card
 from compat.kit.pairs import SETTINGS, Pair, pair_of
 from compat.kit.planted import PlantedKlamm
 from compat.kit.random_search import search
-from compat.providers import PlainKlamm, klamm_defaults
 
 
 @contextmanager

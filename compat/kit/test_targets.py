@@ -1,16 +1,16 @@
 """Older releases of Kafka as targets: they start, and send the same responses where nothing has changed.
 
-`compat/feature_levels/test_joining.py` starts 4.0 to 4.2.
+`compat/clusters/feature_levels/test_joining.py` starts 4.0 to 4.2.
 """
 
 from __future__ import annotations
 
 import pytest
 
-from compat.differential.cases import all_cases
+from compat.harness.providers import OwnedTarget, make
+from compat.kit.differential.cases import all_cases
 from compat.kit.pairs import SETTINGS, pair_of
 from compat.kit.running import run_case
-from compat.providers import OwnedTarget, make
 from klamm.kproto.messages.produce import ProduceRequest
 
 pytestmark = pytest.mark.needs("java", "mvn")

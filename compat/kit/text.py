@@ -129,7 +129,7 @@ def _random_lines(report: Mapping[str, Any]) -> Iterator[str]:
 def not_passed(row: Mapping[str, Any]) -> dict[str, list[str]]:
     """Reason -> tests of a suite that pass only with the reference, if a list has the reason.
 
-    Such tests count as skipped, with `reason [observed outcome]` (compat/allow_list.py).
+    Such tests count as skipped, with `reason [observed outcome]` (compat/clients/allow_list.py).
     """
     by_reason: dict[str, list[str]] = {}
     others = row.get("against", {"skipped": {}})["skipped"]

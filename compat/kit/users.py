@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from compat.ports import free_port
-from compat.targets import KafkaTarget, KlammTarget, ProcessTarget
+from compat.harness.ports import free_port
+from compat.harness.targets import KafkaTarget, KlammTarget, ProcessTarget
 
 TOPIC, GROUP, CLUSTER, TRANSACTIONAL_ID = 2, 3, 4, 5
 ALL: Final = 2

@@ -1,4 +1,4 @@
-"""Kafka's tools without a JVM. compat/java compares them with Kafka's own; here is how scripts call them."""
+"""Kafka's tools without a JVM. compat/clients/java compares them with Kafka's own; here is how scripts call them."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from compat.ports import free_port
-from compat.waiting import wait_until
+from compat.harness.ports import free_port
+from compat.harness.waiting import wait_until
 from klamm.cli.kafka_tools import run_tool, tool_name
 from klamm.testing import Cluster
 

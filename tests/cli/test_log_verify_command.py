@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 from kafka import KafkaProducer
 
-from compat.waiting import wait_until, wait_until_ready
+from compat.harness.waiting import wait_until, wait_until_ready
 from klamm.cli.main import main
 from tests.log.data_directory import flip, make_data_directory
 

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from compat.ports import free_port
-from compat.waiting import wait_until_ready
+from compat.harness.ports import free_port
+from compat.harness.waiting import wait_until_ready
 from klamm.cli.main import main
 from klamm.client.sasl_login import SaslLogin
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse

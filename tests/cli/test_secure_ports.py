@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.waiting import wait_until
+from compat.harness.waiting import wait_until
 from klamm.client.wire_client import WireClient
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.waiting import wait_until_ready
+from compat.harness.waiting import wait_until_ready
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.metadata.snapshot_file import decode_snapshot
 from klamm.testing.wire import WireClient

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.waiting import wait_until_ready
+from compat.harness.waiting import wait_until_ready
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.testing.wire import WireClient
 

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from compat.waiting import wait_until
+from compat.harness.waiting import wait_until
 from klamm.testing.wire import WireClient
 
 ROOT = Path(__file__).parents[2]

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
-from compat.waiting import wait_until_ready
+from compat.harness.waiting import wait_until_ready
 from klamm.cli.main import main
 from klamm.kproto.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
 from klamm.testing import Cluster, ClusterError

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from compat.waiting import eventually
+from compat.harness.waiting import eventually
 from klamm.cli import node_process, rolling_restart
 from klamm.cli.cluster_directories import ClusterNode
 from klamm.cli.rolling_restart import Health

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from compat.ports import free_port
+from compat.harness.ports import free_port
 from klamm.cli.main import main
 from klamm.kproto import errors
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
-from compat.waiting import wait_until_ready
+from compat.harness.waiting import wait_until_ready
 
 
 class Answer(NamedTuple):

@@ -1,6 +1,6 @@
 """The share coordinator: state that survives, snapshots, and what the log keeps.
 
-The responses to every kind of request are compared with Kafka's in `compat/differential/cases/share_state.py`.
+The responses to every kind of request are compared with Kafka's in `compat/kit/differential/cases/share_state.py`.
 """
 
 from __future__ import annotations

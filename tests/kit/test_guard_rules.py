@@ -2,8 +2,8 @@
 
 import pytest
 
-from compat.fitting import fit
-from compat.guard.rules import READS, Guard, Refused, new_prefix
+from compat.harness.fitting import fit
+from compat.kit.guard.rules import READS, Guard, Refused, new_prefix
 from klamm.kproto.apis import APIS
 from klamm.kproto.catalog import message_class
 

@@ -1,6 +1,6 @@
 """klamm sends the responses that Kafka has sent in the differential cases.
 
-`pytest compat/differential` also runs the slow ones.
+`pytest compat/kit/differential` also runs the slow ones.
 """
 
 import importlib
@@ -10,9 +10,9 @@ from fnmatch import fnmatchcase
 
 import pytest
 
-from compat.differential import cases, fingerprint, recording
-from compat.differential.card import Card
-from compat.differential.cases import SPECIAL, all_cases
+from compat.kit.differential import cases, fingerprint, recording
+from compat.kit.differential.card import Card
+from compat.kit.differential.cases import SPECIAL, all_cases
 
 WAITING = (
     "sessions.*", "waiting_fetches.*", "share_delivery.*", "mutation_quota.*", "odd_frames.sizes", "odd_frames.headers",

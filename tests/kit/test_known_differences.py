@@ -4,10 +4,10 @@ import re
 
 import pytest
 
-from compat.differential.comparing import Difference
-from compat.differential.known import KNOWN, alternatives, explanation
-from compat.differential.run import Step
-from compat.differential.texts import TextCard
+from compat.kit.differential.comparing import Difference
+from compat.kit.differential.known import KNOWN, alternatives, explanation
+from compat.kit.differential.run import Step
+from compat.kit.differential.texts import TextCard
 from compat.kit.pages import DOCS, anchor
 from klamm.proxy.normal import Names
 from klamm.server.config.profiles import PROFILES, TEST

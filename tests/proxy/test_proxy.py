@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from kafka import KafkaConsumer, KafkaProducer
 
-from compat.waiting import eventually
+from compat.harness.waiting import eventually
 from klamm.kproto import apis
 from klamm.kproto.message_summary import TopicNames
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from compat.waiting import wait_until_ready
+from compat.harness.waiting import wait_until_ready
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.testing.wire import WireClient
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from compat.waiting import eventually
+from compat.harness.waiting import eventually
 from klamm.cli.optional_services import OptionalServices, add_service_arguments
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest

@@ -8,8 +8,8 @@ from zipfile import ZipFile
 
 import pytest
 
-from compat.release import diff, record, texts
-from compat.release.corpus import ReleaseError
+from compat.recording.release import diff, record, texts
+from compat.recording.release.corpus import ReleaseError
 from tests.release.corpora import store, tables
 
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from compat import kafka_jars
-from compat.release import corpus, record
-from compat.release.corpus import ReleaseError
+from compat.harness import kafka_jars
+from compat.recording.release import corpus, record
+from compat.recording.release.corpus import ReleaseError
 
 
 @pytest.fixture
@@ -95,11 +95,11 @@ def test_compressed_batches_count_by_what_is_in_them() -> None:
 
 def test_the_command_reports_errors_without_a_traceback() -> None:
     done = subprocess.run(
-        [sys.executable, "-m", "compat.release", "4.4", "record"],
+        [sys.executable, "-m", "compat.recording.release", "4.4", "record"],
         cwd=kafka_jars.ROOT, capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert done.returncode == 2
-    assert done.stderr.startswith("compat.release record: '4.4' is not the version of a release")
+    assert done.stderr.startswith("compat.recording.release record: '4.4' is not the version of a release")
 
 
 def test_a_folder_with_other_files_is_not_replaced(tmp_path: Path) -> None:

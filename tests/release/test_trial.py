@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from compat.differential.comparing import Difference
-from compat.release import trial
+from compat.kit.differential.comparing import Difference
+from compat.recording.release import trial
 
 
 def difference(note: str, path: str, theirs: object) -> Difference:

@@ -14,9 +14,9 @@ from typing import Any
 
 import pytest
 
-from compat.kafka_jars import ROOT
-from compat.release import corpus, record, write
-from compat.release.corpus import TESTS_DATA, ReleaseError
+from compat.harness.kafka_jars import ROOT
+from compat.recording.release import corpus, record, write
+from compat.recording.release.corpus import TESTS_DATA, ReleaseError
 from klamm.server.config.definitions import definitions
 from klamm.server.config.keys import ConfigKey, at_least, between
 from tests.release.corpora import store, tables

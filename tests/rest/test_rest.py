@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
-from compat.waiting import eventually
+from compat.harness.waiting import eventually
 from klamm.http.client import HttpClient
 from klamm.http.message import Request
 from klamm.kproto.messages.create_acls import CreateAclsRequest

@@ -9,7 +9,7 @@ import struct
 
 import pytest
 
-from compat.waiting import eventually
+from compat.harness.waiting import eventually
 from klamm.kproto.errors import ProtocolError
 from klamm.runtime.reply import Reply, gather, mapped
 from klamm.server.network.responses import Encoded

@@ -2,7 +2,7 @@
 
 import pytest
 
-from compat.fitting import fit
+from compat.harness.fitting import fit
 from klamm.kproto import errors
 from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest
 from klamm.kproto.messages.delete_records import DeleteRecordsRequest

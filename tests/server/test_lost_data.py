@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from compat.waiting import eventually
+from compat.harness.waiting import eventually
 from klamm.kproto.uuids import UNASSIGNED_DIR
 from klamm.log.dirs.checkpoint import HIGH_WATERMARK
 from klamm.log.disk.memory_disk import MemoryDisk

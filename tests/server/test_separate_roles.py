@@ -2,7 +2,7 @@
 
 import pytest
 
-from compat.fitting import fit
+from compat.harness.fitting import fit
 from klamm.kproto import errors
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.waiting import wait_until
+from compat.harness.waiting import wait_until
 from klamm.log.disk.disk import ReadOnlyDisk
 from klamm.testing import Cluster, ClusterError
 

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from kafka import KafkaConsumer, TopicPartition
 
-from compat import scenario
-from compat.drive.build import go_program
+from compat.clients import scenario
+from compat.clients.drive.build import go_program
 
 pytestmark = pytest.mark.needs("go")
 

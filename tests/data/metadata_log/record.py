@@ -2,7 +2,7 @@
 
 python tests/data/metadata_log/record.py
 
-One real node (compat/targets.py) is sent the requests one after the other; steps.json tells, for each, request,
+One real node (compat/harness/targets.py) is sent the requests one after the other; steps.json tells, for each, request,
 response and the bytes of the log that it added. See README.md.
 """
 
@@ -22,7 +22,7 @@ from typing import Any
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parents[2]))
 
-from compat.targets import KafkaTarget  # noqa: E402
+from compat.harness.targets import KafkaTarget  # noqa: E402
 from klamm.kproto.catalog import message_class  # noqa: E402
 from klamm.kproto.json_form import to_json  # noqa: E402
 from klamm.kproto.messages.header import RequestHeader, ResponseHeader  # noqa: E402

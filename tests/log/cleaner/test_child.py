@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from compat.waiting import eventually
+from compat.harness.waiting import eventually
 from klamm.kproto.records import Record, build_batch
 from klamm.log.cleaner import log_cleaner as cleaner_module
 from klamm.log.cleaner.child import CleanerChild

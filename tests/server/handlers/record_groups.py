@@ -1,6 +1,6 @@
 """Record what a broker answers to the group conversations: `python -m tests.server.handlers.record_groups [klamm]`.
 
-Starts real Kafka (needs a JVM and the jars that `compat.kafka_jars` fetches) and writes its answers to
+Starts real Kafka (needs a JVM and the jars that `compat.harness.kafka_jars` fetches) and writes its answers to
 tests/data/groups; with "klamm" it starts a klamm process instead and prints where its answers differ.
 """
 
@@ -15,7 +15,7 @@ import sys
 import time
 from typing import Any
 
-from compat.targets import KafkaTarget, KlammTarget
+from compat.harness.targets import KafkaTarget, KlammTarget
 from klamm.kproto.apis import APIS
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.delete_topics import DeleteTopicsRequest

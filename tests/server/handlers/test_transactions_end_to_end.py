@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from compat.waiting import wait_until
+from compat.harness.waiting import wait_until
 from klamm.kproto import errors, records
 from klamm.kproto.messages.add_offsets_to_txn import AddOffsetsToTxnRequest, AddOffsetsToTxnResponse
 from klamm.kproto.messages.add_partitions_to_txn import (

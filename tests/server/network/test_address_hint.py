@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import pytest
 
-from compat.ports import free_port
+from compat.harness.ports import free_port
 from klamm.kproto.apis import APIS
 from klamm.kproto.catalog import message_class
 from klamm.kproto.messages.api_versions import ApiVersionsRequest

@@ -8,8 +8,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from compat.ports import free_port
-from compat.waiting import wait_until
+from compat.harness.ports import free_port
+from compat.harness.waiting import wait_until
 from klamm.kproto import apis, errors
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse

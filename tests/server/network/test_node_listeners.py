@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 import pytest
 
-from compat.ports import free_port
-from compat.waiting import eventually
+from compat.harness.ports import free_port
+from compat.harness.waiting import eventually
 from klamm.kproto import apis, errors
 from klamm.kproto import metadata_records as m
 from klamm.kproto.messages.incremental_alter_configs import (

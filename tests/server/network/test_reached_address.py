@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from compat.ports import free_port
+from compat.harness.ports import free_port
 from klamm.kproto import errors
 from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse

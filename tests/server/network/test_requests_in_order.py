@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.waiting import wait_until
+from compat.harness.waiting import wait_until
 from klamm.kproto import errors
 from klamm.kproto.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
 from klamm.kproto.messages.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse

@@ -9,7 +9,7 @@ from weakref import WeakSet
 
 import pytest
 
-from compat.waiting import eventually
+from compat.harness.waiting import eventually
 from klamm.runtime.seams import SystemClock, TcpNetwork
 from klamm.server.network.connection import Connection
 from klamm.server.network.listener import Limits as ListenerLimits

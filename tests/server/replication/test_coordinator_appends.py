@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from compat.waiting import eventually
+from compat.harness.waiting import eventually
 from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
 from tests.server.replication.replication_lab import TOPIC, Lab, batch
 

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from compat.waiting import eventually
+from compat.harness.waiting import eventually
 from klamm.kproto import apis, errors
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest

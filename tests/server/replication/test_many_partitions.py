@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from compat.waiting import eventually
+from compat.harness.waiting import eventually
 from klamm.kproto import metadata_records as m
 from klamm.kproto.records import Record, build_batch
 from tests.loop_watchdog import LoopWatchdog

@@ -11,7 +11,7 @@ from hashlib import blake2b
 from pathlib import Path
 from typing import Any
 
-from compat.waiting import wait_until
+from compat.harness.waiting import wait_until
 from klamm.kproto import errors, records
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.kproto.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from compat.waiting import eventually
+from compat.harness.waiting import eventually
 from klamm.kproto import errors
 from klamm.kproto import metadata_records as m
 from klamm.kproto.errors import KafkaError

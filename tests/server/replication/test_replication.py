@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from compat.waiting import eventually
+from compat.harness.waiting import eventually
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.log.partition import partition_log

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from compat.waiting import eventually
+from compat.harness.waiting import eventually
 from klamm.kproto import apis, errors, records
 from klamm.kproto.control_records import end_of_transaction
 from klamm.kproto.messages.produce import ProduceRequest

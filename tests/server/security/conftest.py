@@ -1,6 +1,6 @@
 import pytest
 
-from compat.security.credentials import Credentials
+from compat.features.security.credentials import Credentials
 
 
 @pytest.fixture(scope="session")

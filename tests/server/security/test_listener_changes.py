@@ -7,11 +7,11 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from compat.ports import free_port
-from compat.security.credentials import REFUSED, Client
-from compat.security.restricted import alter
-from compat.security.restrictions import PLAIN_MODULE
-from compat.waiting import eventually
+from compat.features.security.credentials import REFUSED, Client
+from compat.features.security.restricted import alter
+from compat.features.security.restrictions import PLAIN_MODULE
+from compat.harness.ports import free_port
+from compat.harness.waiting import eventually
 from klamm.client.channel import Channel
 from klamm.client.wire_client import WireClient
 from klamm.kproto.errors import INVALID_REQUEST

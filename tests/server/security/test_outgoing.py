@@ -11,9 +11,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from compat.ports import free_port
-from compat.security.credentials import Client
-from compat.security.restrictions import PACKAGE, PLAIN_MODULE, TOKEN_MODULE, VALIDATOR
+from compat.features.security.credentials import Client
+from compat.features.security.restrictions import PACKAGE, PLAIN_MODULE, TOKEN_MODULE, VALIDATOR
+from compat.harness.ports import free_port
 from klamm.client.channel import Channel
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_delegation_token import CreateDelegationTokenRequest

@@ -1,4 +1,4 @@
-"""The table of compat/security/restrictions.py, which Kafka passes, with a node in this process."""
+"""The table of compat/features/security/restrictions.py, which Kafka passes, with a node in this process."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from compat.ports import free_port
-from compat.security.restricted import Restricted
+from compat.features.security.restricted import Restricted
+from compat.harness.ports import free_port
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node

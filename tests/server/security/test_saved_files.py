@@ -9,8 +9,8 @@ import textwrap
 import pytest
 from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat
 
-from compat.security.credentials import STORES
-from compat.security.restrictions import PLAIN_MODULE
+from compat.features.security.credentials import STORES
+from compat.features.security.restrictions import PLAIN_MODULE
 from klamm.cli.settings_sources import read_properties
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.values import ConfigError

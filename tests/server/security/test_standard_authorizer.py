@@ -6,7 +6,7 @@ import logging
 
 import pytest
 
-from compat.waiting import eventually
+from compat.harness.waiting import eventually
 from klamm.cli.cluster_directories import free_ports
 from klamm.client.sasl_login import SaslLogin
 from klamm.kproto import errors

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from compat.waiting import wait_until
+from compat.harness.waiting import wait_until
 from klamm.kproto import errors
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from klamm.kproto.messages.incremental_alter_configs import (

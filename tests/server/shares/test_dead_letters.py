@@ -1,4 +1,4 @@
-"""Dead-letter topics (KIP-1191). Their records are compared with Kafka's in `compat/differential/cases`."""
+"""Dead-letter topics (KIP-1191). Their records are compared with Kafka's in `compat/kit/differential/cases`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from compat.waiting import wait_until
+from compat.harness.waiting import wait_until
 from klamm.kproto import compression, errors, records
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.kproto.messages.incremental_alter_configs import (

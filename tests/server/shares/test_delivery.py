@@ -1,4 +1,4 @@
-"""Which records members get. The exact portions are compared with Kafka's in `compat/differential/cases`."""
+"""Which records members get. The exact portions are compared with Kafka's in `compat/kit/differential/cases`."""
 
 from __future__ import annotations
 

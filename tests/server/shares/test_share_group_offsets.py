@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from compat.waiting import wait_until
+from compat.harness.waiting import wait_until
 from klamm.kproto import errors
 from klamm.kproto.messages.alter_share_group_offsets import (
     AlterShareGroupOffsetsRequest,

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.waiting import wait_until
+from compat.harness.waiting import wait_until
 from klamm.kproto import errors
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.messages.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse

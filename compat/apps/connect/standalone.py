@@ -1,0 +1,132 @@
+"""A standalone worker copies a file through a topic into another file, and is restarted."""
+
+from __future__ import annotations
+
+import json
+import tempfile
+from pathlib import Path
+from typing import Any
+
+import confluent_kafka
+from confluent_kafka.admin import AdminClient, ConfigResource
+
+from compat.apps.connect.worker import Worker, line, summary
+from compat.clients.scripted import Outcomes
+
+SOURCE, SINK = "file-source", "file-sink"
+
+
+class Copy:
+    """The worker with a source and a sink connector; its files stay in `folder` over restarts."""
+
+    def __init__(self, folder: Path, bootstrap: str, topic: str) -> None:
+        self.input, self.output = folder / "in.txt", folder / "out.txt"
+        settings = {
+            "bootstrap.servers": bootstrap,
+            "key.converter": "org.apache.kafka.connect.storage.StringConverter",
+            "value.converter": "org.apache.kafka.connect.json.JsonConverter",
+            "offset.storage.file.filename": str(folder / "offsets"),
+            "offset.flush.interval.ms": "500",
+        }
+        # A group of its own for the sink, whose name is the topic's; the source has its topic created.
+        source = {
+            "name": SOURCE,
+            "connector.class": "org.apache.kafka.connect.file.FileStreamSourceConnector",
+            "file": str(self.input),
+            "topic": topic,
+            "topic.creation.default.replication.factor": "1",
+            "topic.creation.default.partitions": "1",
+            "topic.creation.default.retention.ms": "86400000",
+        }
+        sink = {
+            "name": SINK,
+            "connector.class": "org.apache.kafka.connect.file.FileStreamSinkConnector",
+            "file": str(self.output),
+            "topics": topic,
+            "consumer.override.group.id": f"{topic}-sink",
+        }
+        self.worker = Worker("ConnectStandalone", folder, settings, [source, sink])
+
+    def start(self) -> None:
+        """Return when both connectors have a running task."""
+        self.worker.launch()
+        running = {f"{connector}: RUNNING [RUNNING]" for connector in (SOURCE, SINK)}
+        self.worker.await_("running tasks", lambda: set(self.states()) == running)
+
+    def states(self) -> list[str]:
+        """The state of each connector and its tasks."""
+        states = []
+        for name, found in sorted((self.worker.ask("GET", "/connectors?expand=status") or {}).items()):
+            tasks = ", ".join(task["state"] for task in found["status"]["tasks"])
+            states.append(f"{name}: {found['status']['connector']['state']} [{tasks}]")
+        return states
+
+    def write(self, first: int, last: int) -> None:
+        """Append some numbered lines to the input."""
+        with open(self.input, "a") as file:
+            file.writelines(f"{line(number)}\n" for number in range(first, last))
+
+    def await_lines(self, count: int) -> list[str]:
+        """The lines that the sink has written, when there are as many different ones."""
+        self.worker.await_(f"{count} lines", lambda: len(set(self.lines())) >= count)
+        return self.lines()
+
+    def lines(self) -> list[str]:
+        return self.output.read_text().splitlines() if self.output.exists() else []
+
+
+def _values(bootstrap: str, topic: str, count: int) -> list[Any]:
+    """The topic's first records: key and value."""
+    consumer = confluent_kafka.Consumer({"bootstrap.servers": bootstrap, "group.id": f"{topic}-check"})
+    try:
+        consumer.assign([confluent_kafka.TopicPartition(topic, 0, 0)])
+        return [(m.key(), json.loads(m.value() or b"null")["payload"]) for m in consumer.consume(count, 30)]
+    finally:
+        consumer.close()
+
+
+def _committed(bootstrap: str, topic: str, group: str) -> int:
+    consumer = confluent_kafka.Consumer({"bootstrap.servers": bootstrap, "group.id": group})
+    try:
+        offset: int = consumer.committed([confluent_kafka.TopicPartition(topic, 0)], 30)[0].offset
+        return offset
+    finally:
+        consumer.close()
+
+
+def _described(bootstrap: str, topic: str) -> dict[str, Any]:
+    admin = AdminClient({"bootstrap.servers": bootstrap})
+    config = admin.describe_configs([ConfigResource(ConfigResource.Type.TOPIC, topic)])
+    entries = next(iter(config.values())).result(30)
+    return {
+        "partitions": len(admin.list_topics(topic, 30).topics[topic].partitions),
+        "retention.ms": entries["retention.ms"].value,
+        "cleanup.policy": entries["cleanup.policy"].value,
+    }
+
+
+def run(bootstrap: str, name: str) -> Outcomes:
+    steps: Outcomes = {}
+    with tempfile.TemporaryDirectory(prefix="compat-connect-") as folder:
+        copy = Copy(Path(folder), bootstrap, name)
+        with copy.worker as worker:
+            copy.write(0, 50)
+            copy.start()
+            steps["states"] = copy.states()
+            steps["copied"] = summary(copy.await_lines(50))
+            steps["topic"] = _described(bootstrap, name)
+            records = _values(bootstrap, name, 50)
+            steps["records"] = [summary([value for _, value in records]), str({key for key, _ in records})]
+            steps["stopped"] = worker.stop()
+            steps["sink-offset"] = _committed(bootstrap, name, f"{name}-sink")
+            copy.write(50, 75)
+            copy.start()
+            # A clean stop has kept both offsets: no line is copied twice.
+            steps["resumed"] = summary(copy.await_lines(75))
+            worker.kill()
+            copy.write(75, 100)
+            copy.start()
+            # After a kill lines may come twice, and none may be missing.
+            steps["after-kill"] = summary(list(dict.fromkeys(copy.await_lines(100))))
+            worker.stop()
+    return steps

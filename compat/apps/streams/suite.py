@@ -1,0 +1,52 @@
+"""Kafka Streams as suites: a word count that is restarted, with each processing guarantee and group protocol."""
+
+from __future__ import annotations
+
+import tempfile
+from functools import partial
+from pathlib import Path
+
+from compat.clients.java.jvm import compiled
+from compat.clients.scripted import Outcomes, Script, steps_of
+from compat.harness import kafka_jars
+from klamm.kproto.release import KAFKA_VERSION
+
+HERE = Path(__file__).resolve().parent
+JARS = f"kafka-streams-{KAFKA_VERSION}"
+_JVM = (
+    "-Xmx384m",
+    "-XX:+UseSerialGC",
+    "-XX:TieredStopAtLevel=1",
+    "-Xshare:auto",
+    "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+)
+
+
+def _run(guarantee: str, protocol: str, bootstrap: str, name: str) -> Outcomes:
+    classpath = kafka_jars.classpath(JARS, compiled("WordCount", JARS, HERE / "src"))
+    with tempfile.TemporaryDirectory(prefix="compat-streams-") as folder:
+        return steps_of(
+            [
+                kafka_jars.program("java"),
+                *_JVM,
+                "-cp",
+                classpath,
+                "WordCount",
+                bootstrap,
+                name,
+                folder,
+                guarantee,
+                protocol,
+            ]
+        )
+
+
+SCRIPTS = [
+    Script(name, KAFKA_VERSION, HERE, partial(_run, guarantee, protocol), ("java", "mvn"))
+    for name, guarantee, protocol in (
+        ("streams_at_least_once", "at_least_once", "classic"),
+        ("streams_exactly_once_v2", "exactly_once_v2", "classic"),
+        ("streams_protocol", "exactly_once_v2", "streams"),
+    )
+]
+SUITES = [script.suite() for script in SCRIPTS]

@@ -1,0 +1,34 @@
+"""The loop, short; and the proof that it finds lost, repeated and partial transactions."""
+
+from __future__ import annotations
+
+import pytest
+
+from compat.chaos.transaction_kills.loop import run, violations
+from compat.chaos.transaction_kills.victims import SETTINGS, InTurn, OneBroker
+from compat.harness.klamm_cluster import KlammCluster
+from compat.harness.targets import Target
+
+
+@pytest.mark.parametrize(
+    ("values", "complaint"),
+    [
+        (["0|a|2", "1|a|2", "2|b|1"], ""),
+        (["0|a|1", "2|b|1"], "input 1 is missing"),
+        (["0|a|2", "1|a|2", "2|b|1", "2|c|1"], "input 2 is there 2 times"),
+        (["0|a|2", "1|b|1", "2|c|1"], "1 of 2 records of transaction a"),
+    ],
+)
+def test_what_is_wrong(values: list[str], complaint: str) -> None:
+    assert "; ".join(violations(values, 3)) == complaint
+
+
+def test_two_kills(fresh_target: Target) -> None:
+    totals = run(OneBroker(fresh_target), 2, seed=1)
+    assert totals["violations"] == [] and totals["committed"] >= 6
+
+
+def test_a_coordinator_a_leader_and_a_client_are_killed() -> None:
+    with KlammCluster(3, SETTINGS) as cluster:
+        totals = run(InTurn(cluster, seed=1), 3, seed=1)
+    assert totals["violations"] == [] and totals["committed"] >= 8

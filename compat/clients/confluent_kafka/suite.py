@@ -1,0 +1,27 @@
+"""confluent-kafka as suites of the kit: the shared scenario, and a script of its own."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+
+from compat.clients.scripted import Script, module_steps
+from compat.clients.suites import pytest_suite, version_of
+
+HERE = Path(__file__).resolve().parent
+PACKAGE = "confluent-kafka"
+VERSION = version_of(PACKAGE)
+SCRIPTS = [
+    Script(
+        "confluent_kafka_steps",
+        VERSION,
+        HERE,
+        partial(module_steps, "compat.clients.confluent_kafka.steps"),
+        packages=(PACKAGE,),
+        is_confined=True,
+    )
+]
+SUITES = [
+    pytest_suite("confluent_kafka", VERSION, packages=(PACKAGE,)),
+    *(script.suite() for script in SCRIPTS),
+]

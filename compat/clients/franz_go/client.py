@@ -1,0 +1,16 @@
+"""franz-go as a `compat.clients.scenario.Client`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from compat.clients.drive.build import DRIVE, go_program
+from compat.clients.drive.program import DrivenClient, Program
+
+
+@contextmanager
+def opened() -> Iterator[DrivenClient]:
+    with Program([str(go_program(Path(__file__).resolve().parent, uses=[DRIVE]))]) as program:
+        yield DrivenClient(program)

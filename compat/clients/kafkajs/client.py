@@ -1,0 +1,20 @@
+"""kafkajs as a `compat.clients.scenario.Client`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from compat.clients.drive.build import node_package
+from compat.clients.drive.program import DrivenClient, Program
+
+
+class KafkaJs(DrivenClient):
+    null_headers = False  # kafkajs takes the length of a header as if it were text
+
+
+@contextmanager
+def opened() -> Iterator[KafkaJs]:
+    with Program(["node", "main.js"], node_package(Path(__file__).resolve().parent)) as program:
+        yield KafkaJs(program)

@@ -1,0 +1,18 @@
+"""sarama as a `compat.clients.scenario.Client`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from compat.clients.drive.build import DRIVE, go_program
+from compat.clients.drive.program import DrivenClient, Program
+from klamm.kproto.release import KAFKA_VERSION
+
+
+@contextmanager
+def opened(release: str = KAFKA_VERSION) -> Iterator[DrivenClient]:
+    """sarama uses the request versions of the given Kafka release, whatever the broker supports."""
+    with Program([str(go_program(Path(__file__).resolve().parent, uses=[DRIVE]))]) as program:
+        yield DrivenClient(program, version=release)

@@ -1,0 +1,183 @@
+"""Client suites: the tests of a client library as part of the compatibility kit.
+
+A folder `compat/<client>/` takes part if it has a module `suite.py` with `SUITES`, a list of `Suite`. A suite gets a
+running broker and returns the outcome of each test. Its allow-list names the tests that klamm must pass; it only grows.
+"""
+
+from __future__ import annotations
+
+import importlib
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import xml.etree.ElementTree as ET
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from importlib.metadata import PackageNotFoundError, version
+from pathlib import Path
+from typing import NamedTuple
+
+from compat.harness.kafka_jars import ROOT
+from compat.harness.targets import Target
+
+_HERE = Path(__file__).resolve().parent
+_TESTING = ("pytest", "pytest-asyncio", "pytest-timeout")
+_COMMENT = re.compile(r"(?:^|\s+)#")
+
+
+@dataclass(frozen=True)
+class Result:
+    """The outcomes of a suite's tests by name; `failed` and `skipped` have the reason, in one line."""
+
+    passed: Sequence[str]
+    failed: Mapping[str, str] = field(default_factory=dict)
+    skipped: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Suite:
+    """The tests of a client.
+
+    `run(target)` uses `target.bootstrap` and must not stop the broker. `allow_list` names the tests that klamm must
+    pass (`read_list`), or is None if it must pass all. `is_short` suites take seconds, and `--short` includes them.
+    """
+
+    name: str
+    version: str
+    run: Callable[[Target], Result]
+    allow_list: Path | None = None
+    needs: Sequence[str] = ()
+    """Programs that must be on the path."""
+    packages: Sequence[str] = ()
+    """Python packages that must be installed."""
+    is_short: bool = False
+    run_confined: Callable[[Target], Result] | None = None
+    """Runs those of its tests that use only names of `scenario.free_name`: no others run on a guarded server."""
+
+    def missing(self) -> list[str]:
+        """The programs and packages that are not installed."""
+        programs = [program for program in self.needs if shutil.which(program) is None]
+        return programs + [f"{name} (pip install {name})" for name in self.packages if not version_of(name)]
+
+
+def version_of(package: str) -> str:
+    """The version of an installed Python package, "" if there is none."""
+    try:
+        return version(package)
+    except PackageNotFoundError:
+        return ""
+
+
+class Judgement(NamedTuple):
+    """A result compared with the allow-list."""
+
+    lost: dict[str, str]
+    """Listed tests that did not pass, with the reason."""
+    gained: list[str]
+    """Passed tests that are missing from the list."""
+
+
+def read_list(path: Path) -> dict[str, str]:
+    """Test -> reason, from a file with lines `test` or `test  # reason`."""
+    tests: dict[str, str] = {}
+    for line in path.read_text().splitlines():
+        test, *reason = _COMMENT.split(line, maxsplit=1)
+        if test.strip():
+            tests[test.strip()] = reason[0].strip() if reason else ""
+    return tests
+
+
+def judge(suite: Suite, result: Result) -> Judgement:
+    """Compare a result with the suite's allow-list."""
+    if suite.allow_list is None:
+        return Judgement(dict(result.failed), [])
+    allowed = read_list(suite.allow_list) if suite.allow_list.exists() else {}
+    passed = set(result.passed)
+    reasons = {**result.skipped, **result.failed}
+    lost = {test: reasons.get(test, "did not run") for test in allowed if test not in passed}
+    return Judgement(lost, sorted(passed - allowed.keys()))
+
+
+def suite_modules() -> dict[str, str]:
+    """The names of the modules `suite.py`, by folder."""
+    paths = sorted(_HERE.parent.glob("*/*/suite.py"), key=lambda path: path.parent.name)
+    return {path.parent.name: f"compat.{path.parts[-3]}.{path.parent.name}.suite" for path in paths}
+
+
+def all_suites() -> list[Suite]:
+    """The suites of all folders that have a `suite.py`, by folder."""
+    suites: list[Suite] = []
+    for folder, module in suite_modules().items():
+        try:
+            suites += importlib.import_module(module).SUITES
+        except ModuleNotFoundError as error:
+            if error.name is None or error.name.partition(".")[0] in ("compat", "klamm"):
+                raise
+            suites.append(Suite(folder, "", _not_run, packages=(error.name.partition(".")[0].replace("_", "-"),)))
+    return suites
+
+
+def _not_run(target: Target) -> Result:
+    raise RuntimeError("a suite whose packages are missing cannot run")
+
+
+def run_pytest(target: Target, *arguments: str, timeout_s: float = 540) -> Result:
+    """The result of `pytest ... --target HOST:PORT` with a broker of the run, or with the gate of a guarded one.
+
+    Tests that restart their broker (fixture `fresh_target`) are skipped.
+    """
+    with tempfile.TemporaryDirectory(prefix="compat-suite-") as place:
+        report = Path(place) / "report.xml"
+        command = [
+            sys.executable, "-m", "pytest", *arguments, "--target", target.bootstrap, "-q", "-p", "no:cacheprovider",
+            "--disposable", f"--junitxml={report}",
+        ]  # fmt: skip
+        done = subprocess.run(
+            command, cwd=ROOT, env=dict(os.environ), stdin=subprocess.DEVNULL, capture_output=True, text=True,
+            timeout=timeout_s, check=False,
+        )  # fmt: skip
+        if not report.exists():
+            raise RuntimeError(
+                f"pytest {' '.join(arguments)} ended without a report:\n{(done.stdout + done.stderr)[-2000:]}"
+            )
+        return read_junit(report)
+
+
+def pytest_suite(
+    folder: str, version: str, needs: Sequence[str] = (), tests: str = "", packages: Sequence[str] = ()
+) -> Suite:
+    """The steps that all clients run (`test_clients.py`), and `tests` of the folder, with its list `pytest.allow`."""
+    paths = [_HERE / "test_clients.py", *sorted((_HERE / folder).glob(tests) if tests else ())]
+    return Suite(
+        folder,
+        version,
+        lambda target: run_pytest(target, "--client", folder, *map(str, paths)),
+        _HERE / folder / "pytest.allow",
+        needs,
+        (*_TESTING, *packages),
+        run_confined=lambda target: run_pytest(target, "--client", folder, "-m", "confined", *map(str, paths)),
+    )
+
+
+def read_junit(path: Path) -> Result:
+    """The result in a JUnit report (pytest, gotestsum, and many others write them)."""
+    passed, failed, skipped = [], {}, {}
+    for test in ET.parse(path).getroot().iter("testcase"):
+        name = f"{test.get('classname', '').rpartition('.')[2]}::{test.get('name', '')}"
+        bad = test.find("failure") if test.find("failure") is not None else test.find("error")
+        gone = test.find("skipped")
+        if bad is not None:
+            failed[name] = _line(bad)
+        elif gone is not None:
+            skipped[name] = _line(gone)
+        else:
+            passed.append(name)
+    return Result(passed, failed, skipped)
+
+
+def _line(node: ET.Element) -> str:
+    text = node.get("message") or node.text or ""
+    return text.strip().partition("\n")[0][:300]

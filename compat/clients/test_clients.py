@@ -1,0 +1,45 @@
+"""Every client library runs the same steps: produce and consume, share a group, and continue after a restart."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from compat.clients import scenario
+from compat.clients.client_libraries import LIBRARIES, Library
+
+pytestmark = pytest.mark.confined
+
+
+@pytest.fixture(
+    scope="module",
+    params=[pytest.param(library, id=library.name, marks=pytest.mark.needs(*library.needs)) for library in LIBRARIES],
+)
+def library(request: pytest.FixtureRequest) -> Library:
+    param: Library = request.param
+    return param
+
+
+@pytest.fixture(scope="module")
+def client(library: Library) -> Iterator[scenario.Client]:
+    with library.opened() as running:
+        yield running
+
+
+@pytest.mark.parametrize("idempotent", [False, True], ids=["plain", "idempotent"])
+@pytest.mark.parametrize("compression", scenario.COMPRESSIONS)
+def test_round_trip(target: scenario.Broker, client: scenario.Client, compression: str, idempotent: bool) -> None:
+    scenario.round_trip(client, target, compression=compression, idempotent=idempotent)
+
+
+@pytest.mark.parametrize("protocol", ["eager", "cooperative", "consumer"])
+def test_group_of_two(target: scenario.Broker, library: Library, client: scenario.Client, protocol: str) -> None:
+    if protocol not in library.protocols:
+        pytest.skip(f"{library.name} does not support the protocol {protocol}, or has its own tests for it")
+    scenario.group_of_two(client, target, protocol=protocol)
+
+
+@pytest.mark.parametrize("kill", [False, True], ids=["stop", "kill"])
+def test_restart_in_the_middle(fresh_target: scenario.Broker, client: scenario.Client, kill: bool) -> None:
+    scenario.restart_in_the_middle(client, fresh_target, kill=kill)

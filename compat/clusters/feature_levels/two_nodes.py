@@ -1,0 +1,163 @@
+"""Clusters of a klamm node and a real one. The first is controller and broker, the second a broker.
+
+The real node is of any release of Kafka 4, and the cluster at the level of a release.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, Final
+
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
+
+from compat.clusters.feature_levels.at_release import KlammAt
+from compat.harness import kafka_cluster, klamm_cluster
+from compat.harness.cluster import NodeTarget
+from compat.harness.releases import RELEASES
+from compat.harness.targets import KafkaTarget
+from compat.harness.waiting import wait_until
+from compat.storage.shared_directory.asking import Asking
+from klamm.kproto.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
+from klamm.kproto.messages.api_versions import ApiVersionsRequest
+from klamm.kproto.messages.create_topics import CreateTopicsRequest
+from klamm.kproto.messages.elect_leaders import ElectLeadersRequest
+from klamm.kproto.messages.metadata import MetadataRequest
+
+FIRST, SECOND = 1, 2
+RECORDS: Final = 50
+"""In each partition, from each of its leaders."""
+SETTINGS: Final[Mapping[str, str]] = {
+    # On a busy machine heartbeats are late.
+    "broker.session.timeout.ms": "30000",
+    "broker.heartbeat.interval.ms": "1000",
+}
+_TIMEOUT_S: Final = 90.0
+_TOPIC: Final = "both"
+
+First = KlammAt | KafkaTarget
+Record = tuple[int | None, bytes | str | None]
+"""Partition and value."""
+
+
+def kafka_broker(first: First, release: str, directory: Path) -> NodeTarget:
+    """A real broker for the cluster of `first`."""
+    return kafka_cluster.new_broker(SECOND, directory, _controller(first), SETTINGS, RELEASES[release].jars)
+
+
+def klamm_broker(first: First, directory: Path) -> NodeTarget:
+    """A klamm broker for the cluster of `first`."""
+    return klamm_cluster.new_broker(SECOND, directory, _controller(first), SETTINGS)
+
+
+def _controller(first: First) -> str:
+    return f"127.0.0.1:{first.controller_port}"
+
+
+@contextmanager
+def launched(first: First, second: NodeTarget) -> Iterator[None]:
+    """The first node serves, and the second one is starting. After a failure the directories stay."""
+    try:
+        first.launch()
+        second.launch()
+        first.await_ready()
+        yield
+        second.stop()
+        first.stop()
+    finally:
+        second.kill()
+        first.kill()
+    first.remove()
+
+
+class Pair:
+    """The clients' view of a running cluster."""
+
+    def __init__(self, first: First, second: NodeTarget) -> None:
+        self.bootstrap = f"{first.bootstrap},{second.bootstrap}"
+        self._asking = {FIRST: Asking(first.bootstrap), SECOND: Asking(second.bootstrap)}
+
+    def close(self) -> None:
+        for asking in self._asking.values():
+            asking.close()
+
+    def create_topic(self) -> None:
+        """Two partitions on both brokers; each leads one."""
+        rows = [{"partition_index": n, "broker_ids": ids} for n, ids in enumerate(([FIRST, SECOND], [SECOND, FIRST]))]
+        row = {"name": _TOPIC, "num_partitions": -1, "replication_factor": -1, "assignments": rows, "configs": []}
+        result = self._asking[FIRST].ask(CreateTopicsRequest, 7, topics=[row], timeout_ms=30000).topics[0]
+        assert result.error_code == 0, result
+        self.wait_for_leaders([FIRST, SECOND])
+
+    def swap_leaders(self) -> None:
+        """Each broker leads the partition that it has followed."""
+        asking = self._asking[FIRST]
+        rows = [{"partition_index": n, "replicas": ids} for n, ids in enumerate(([SECOND, FIRST], [FIRST, SECOND]))]
+        topics = [{"name": _TOPIC, "partitions": rows}]
+        moved = asking.ask(AlterPartitionReassignmentsRequest, 0, timeout_ms=30000, topics=topics)
+        assert [row.error_code for row in moved.responses[0].partitions] == [0, 0], moved
+        partitions = [{"topic": _TOPIC, "partitions": [0, 1]}]
+        asking.ask(ElectLeadersRequest, 2, election_type=0, topic_partitions=partitions, timeout_ms=30000)
+        self.wait_for_leaders([SECOND, FIRST])
+
+    def wait_for_leaders(self, leaders: list[int]) -> None:
+        """Until both brokers name these leaders, with all replicas in sync."""
+        wanted = [(leader, {FIRST, SECOND}) for leader in leaders]
+        wait_until(
+            lambda: all(self._partitions(node_id) == wanted for node_id in self._asking),
+            lambda: {node_id: self._partitions(node_id) for node_id in self._asking},
+            timeout_s=_TIMEOUT_S,
+        )
+
+    def _partitions(self, node_id: int) -> list[tuple[int, set[int]]]:
+        topics = self._asking[node_id].ask(MetadataRequest, 12, topics=None).topics
+        found = [sorted(t.partitions, key=lambda p: p.partition_index) for t in topics if t.name == _TOPIC]
+        return [(p.leader_id, set(p.isr_nodes)) for partitions in found for p in partitions]
+
+    def features(self, node_id: int) -> dict[str, int]:
+        """The cluster's levels, as one of the brokers knows them."""
+        answer = self._asking[node_id].ask(
+            ApiVersionsRequest, 3, client_software_name="compat", client_software_version="1"
+        )
+        return {row.name: row.max_version_level for row in answer.finalized_features}
+
+
+def produce(bootstrap: str, label: str) -> list[Record]:
+    """Produce to both partitions with acks=all. Returns what was acknowledged."""
+    acknowledged: list[Record] = []
+
+    def delivered(error: Any, message: Any) -> None:
+        assert error is None, error
+        acknowledged.append((message.partition(), message.value()))
+
+    producer = Producer({"bootstrap.servers": bootstrap, "acks": "all", "compression.type": "zstd", "log_level": 0})
+    for number in range(RECORDS):
+        for partition in (0, 1):
+            producer.produce(_TOPIC, f"{label} {number}", partition=partition, on_delivery=delivered)
+    assert producer.flush(_TIMEOUT_S) == 0
+    return acknowledged
+
+
+def read(bootstrap: str) -> list[Record]:
+    """All records, from the leaders."""
+    settings = {"enable.partition.eof": True, "enable.auto.commit": False}  # its coordinator may be down
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "r", **settings})
+    consumer.assign([TopicPartition(_TOPIC, partition, OFFSET_BEGINNING) for partition in (0, 1)])
+    found: list[Record] = []
+    ends: set[int | None] = set()
+
+    def is_read() -> bool:
+        for message in consumer.consume(1000, 0.1):
+            if (error := message.error()) is None:
+                found.append((message.partition(), message.value()))
+            else:
+                assert error.code() == KafkaError._PARTITION_EOF, error
+                ends.add(message.partition())
+        return len(ends) == 2
+
+    try:
+        wait_until(is_read, "the end of both partitions", timeout_s=_TIMEOUT_S)
+    finally:
+        consumer.close()
+    return found

@@ -1,0 +1,124 @@
+"""The compose files of docs/containers.md: topics from an init container, and a client on the host."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+from kafka import KafkaConsumer, KafkaProducer
+from kafka.admin import KafkaAdminClient, NewTopic
+
+from compat.clients.scenario import free_name
+from compat.features.image.engine import Engine
+from compat.harness.ports import free_port
+from compat.harness.waiting import wait_until
+
+HERE = Path(__file__).resolve().parent
+_TIMEOUT_S = 60
+
+
+@contextmanager
+def health_checks(engine: Engine, project: str) -> Iterator[None]:
+    """Run the health checks of a project's containers: podman leaves that to systemd, which may not run."""
+    if not engine.is_podman:
+        yield
+        return
+    done = threading.Event()
+
+    def check() -> None:
+        label = f"label=com.docker.compose.project={project}"
+        while not done.wait(0.5):
+            for container in engine.run("ps", "--quiet", "--filter", label).split():
+                engine.succeeds("healthcheck", "run", container)
+
+    thread = threading.Thread(target=check)
+    thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        thread.join()
+
+
+def compose_command(engine: Engine) -> list[str]:
+    if shutil.which("docker-compose"):
+        return ["docker-compose"]
+    if engine.program == "docker" and engine.succeeds("compose", "version"):
+        return ["docker", "compose"]
+    pytest.skip("docker-compose is not installed")
+
+
+@contextmanager
+def running(name: str, engine: Engine, service: dict[str, str], directory: Path, *options: str) -> Iterator[list[str]]:
+    """Run a compose file with `options` of `up`. Yields the addresses of its brokers, on free ports of the host."""
+    text = (HERE / "compose" / name).read_text()
+    addresses = []
+    # Without `listeners`, the broker listens on the ports that it advertises.
+    has_listeners = re.search(r"_LISTENERS(: |=)\w+://:", text)
+    for port in re.findall(r'"(\d+):9092"', text):
+        free = free_port()
+        text = text.replace(f'"{port}:9092"', f'"{free}:{9092 if has_listeners else free}"').replace(
+            f"://localhost:{port}", f"://localhost:{free}"
+        )
+        addresses.append(f"localhost:{free}")
+    file = directory / name
+    file.write_text(text)
+    project = free_name(f"klamm-{file.stem}")
+    command = [*compose_command(engine), "--project-name", project, "--file", str(file)]
+
+    def run(*arguments: str) -> str:
+        done = subprocess.run(
+            [*command, *arguments], env=service, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+            timeout=_TIMEOUT_S, check=False,
+        )  # fmt: skip
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    try:
+        with health_checks(engine, project):
+            run("up", "--detach", *options)
+            yield addresses
+    except BaseException:
+        print(run("logs"))
+        raise
+    finally:
+        run("down", "--volumes", "--timeout", "3")
+
+
+def send_and_read(servers: list[str], topic: str, **access: Any) -> None:
+    with KafkaProducer(bootstrap_servers=servers, **access) as producer:
+        producer.send(topic, b"a record").get(30)
+    consumer = KafkaConsumer(
+        topic, bootstrap_servers=servers, group_id="readers", auto_offset_reset="earliest", **access
+    )
+    assert next(consumer).value == b"a record"
+    consumer.close()
+
+
+@pytest.mark.parametrize("name", ["two-listeners.yaml", "zookeeper.yaml", "bitnami.yaml"])
+def test_one_node(engine: Engine, service: dict[str, str], tmp_path: Path, name: str) -> None:
+    with running(name, engine, service, tmp_path) as servers:
+        admin = KafkaAdminClient(bootstrap_servers=servers)
+        wait_until(lambda: "orders" in admin.list_topics(), "the init container has created the topic")
+        (topic,) = admin.describe_topics(["orders"])
+        assert len(topic["partitions"]) == 3
+        admin.close()
+        send_and_read(servers, "orders")
+
+
+def test_three_controllers_and_three_brokers(engine: Engine, service: dict[str, str], tmp_path: Path) -> None:
+    with running("cluster.yaml", engine, service, tmp_path) as servers:
+        admin = KafkaAdminClient(bootstrap_servers=servers)
+        wait_until(lambda: len(admin.describe_cluster()["brokers"]) == 3, "three brokers are registered")
+        admin.create_topics([NewTopic("orders", num_partitions=3, replication_factor=3)])
+        (topic,) = admin.describe_topics(["orders"])
+        assert {len(partition["replica_nodes"]) for partition in topic["partitions"]} == {3}
+        admin.close()
+        send_and_read(servers, "orders")

@@ -1,0 +1,92 @@
+"""Targets by name: a process, a container, or a server that already runs.
+
+`klamm`, `kafka` (the newest release), `kafka-4.3` and the other older releases of `releases.py`, or HOST:PORT of a
+running server. Kafka comes from its jars if Java is installed, else from a container; a provider that cannot do it
+reports what is missing.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Mapping, Sequence
+from typing import Final, Protocol
+
+from compat.harness.access import Access
+from compat.harness.external import ExternalTarget
+from compat.harness.kafka_jars import MissingTool
+from compat.harness.ports import free_port
+from compat.harness.releases import RELEASES, ReleaseTarget
+from compat.harness.targets import KAFKA_DEFAULTS, KafkaTarget, KlammTarget, Target
+
+NEWEST: Final = "4.4"
+PROVIDERS: Final = ("auto", "jars", "containers")
+
+
+class OwnedTarget(Target, Protocol):
+    """A target that can delete its files."""
+
+    @property
+    def node_id(self) -> int:
+        """The id of the broker under test."""
+
+    @property
+    def controller_port(self) -> int:
+        """The port of its controller's listener on 127.0.0.1."""
+
+    def remove(self) -> None:
+        """Kill it if it runs, and delete its files."""
+
+    def log_tail(self) -> str:
+        """The last part of its log."""
+
+
+class PlainKlamm(KlammTarget):
+    """klamm with Kafka's defaults and a controller listener, so that both have the same configuration."""
+
+    def __init__(self, overrides: Mapping[str, str]) -> None:
+        super().__init__(overrides)
+        self.controller_port = free_port()
+        self.overrides["listeners"] = f"PLAINTEXT://{self.bootstrap},CONTROLLER://127.0.0.1:{self.controller_port}"
+        self.overrides["controller.listener.names"] = "CONTROLLER"
+
+    def _command(self) -> Sequence[str]:
+        return [*super()._command(), "--profile", "kafka"]
+
+
+def names() -> list[str]:
+    """The names of all targets that can be started."""
+    return ["klamm", "kafka", *(f"kafka-{release}" for release in RELEASES if release != NEWEST)]
+
+
+def klamm_defaults() -> dict[str, str]:
+    """KAFKA_DEFAULTS without the roles: klamm then sets everything that a single node needs."""
+    return {key: value for key, value in KAFKA_DEFAULTS.items() if key != "process.roles"}
+
+
+def make(
+    name: str, settings: Mapping[str, str], provider: str = "auto", access: Access | None = None, *,
+    is_disposable: bool = False,
+) -> OwnedTarget:  # fmt: skip
+    """A target that has not been started. `access` and `is_disposable` are for HOST:PORT."""
+    if ":" in name:
+        return ExternalTarget(name, access, is_disposable=is_disposable)
+    if name == "klamm":
+        return PlainKlamm({**klamm_defaults(), **settings})
+    if name.startswith("kafka"):
+        release = name.removeprefix("kafka").removeprefix("-") or NEWEST
+        if release not in RELEASES:
+            raise ValueError(f"no release of Kafka is called {name}; known are {', '.join(names())}")
+        return _kafka(release, settings, provider)
+    raise ValueError(f"{name!r} is neither {', '.join(names())} nor HOST:PORT")
+
+
+def _kafka(release: str, settings: Mapping[str, str], provider: str) -> OwnedTarget:
+    if provider == "auto":
+        provider = "jars" if shutil.which("java") and shutil.which("mvn") else "containers"
+    if provider == "containers":
+        from compat.harness.containers import ContainerTarget
+
+        return ContainerTarget(RELEASES[release].version, settings)
+    if missing := [program for program in ("java", "mvn") if shutil.which(program) is None]:
+        raise MissingTool(f"real Kafka from its jars needs {' and '.join(missing)} on the path")
+    return KafkaTarget(settings) if release == NEWEST else ReleaseTarget(RELEASES[release], settings)

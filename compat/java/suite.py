@@ -1,8 +1,0 @@
-"""Kafka's own Java clients, the newest and 2.8.2, and command line tools as a suite of the kit."""
-
-from __future__ import annotations
-
-from compat.suites import pytest_suite
-from klamm.kproto.release import KAFKA_VERSION
-
-SUITES = [pytest_suite("java", f"{KAFKA_VERSION}, 2.8.2", needs=("java", "mvn"), tests="test_*.py")]

@@ -1,0 +1,57 @@
+"""The cases, one module an API or a group of APIs. `case` puts a function on the list; its name is module.function."""
+
+from __future__ import annotations
+
+import importlib
+import pkgutil
+from collections.abc import Callable
+from functools import cache
+
+from compat.kit.differential.run import Run
+
+CaseFunction = Callable[[Run], None]
+_cases: dict[str, CaseFunction] = {}
+SPECIAL: dict[str, str] = {}
+"""Case -> the kind of brokers that it needs (`compat.kit.pairs.KINDS`), for those that need special ones."""
+
+
+def case(function: CaseFunction) -> CaseFunction:
+    """Put a function on the list of cases."""
+    module = function.__module__.rpartition(".")[2]
+    _cases[f"{module}.{function.__name__}"] = function
+    return function
+
+
+def lively_case(function: CaseFunction) -> CaseFunction:
+    """The same for a case that needs brokers whose upkeep of logs runs several times a second."""
+    return _case_on("lively", function)
+
+
+def guarded_case(function: CaseFunction) -> CaseFunction:
+    """The same for a case that needs brokers with an authorizer. The client is a super user."""
+    return _case_on("guarded", function)
+
+
+def _case_on(kind: str, function: CaseFunction) -> CaseFunction:
+    module = function.__module__.rpartition(".")[2]
+    SPECIAL[f"{module}.{function.__name__}"] = kind
+    return case(function)
+
+
+def add_case(name: str, function: CaseFunction, kind: str = "") -> None:
+    """Put a case that is made rather than written on the list. `kind`: that of its brokers."""
+    _cases[name] = function
+    if kind:
+        SPECIAL[name] = kind
+
+
+def all_cases() -> dict[str, CaseFunction]:
+    """Name -> case, of all modules of this folder."""
+    _import_all()
+    return dict(_cases)
+
+
+@cache
+def _import_all() -> None:
+    for module in pkgutil.iter_modules(__path__):
+        importlib.import_module(f"{__name__}.{module.name}")

@@ -1,0 +1,60 @@
+"""Batches as client libraries make them, recorded from each by a proxy: what is stored of them, and found by time.
+
+`client_batches.json` has a row for each client and codec: three records, of which the second has the lowest timestamp,
+no key and a header, and the third the highest timestamp. Some clients leave the batch's highest timestamp out.
+"""
+
+from __future__ import annotations
+
+import json
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from compat.kit.differential.cases import case
+from compat.kit.differential.run import Run, Topic, records_for
+from klamm.kproto import records
+from klamm.kproto.messages.fetch import FetchRequest
+from klamm.kproto.messages.list_offsets import ListOffsetsRequest
+from klamm.kproto.messages.produce import ProduceRequest
+
+FILE = Path(__file__).resolve().parents[1] / "client_batches.json"
+_SECOND_MS = 1000
+
+
+@cache
+def client_batches() -> list[dict[str, Any]]:
+    """Rows with `client`, `codec`, `version` (of its Produce request), `records` (how many) and `hex`."""
+    found: list[dict[str, Any]] = json.loads(FILE.read_text(encoding="utf-8"))
+    return found
+
+
+@case
+def stored_as_kafka_stores_them(run: Run) -> None:
+    for row in client_batches():
+        topic = run.topic()
+        note = f"{row['client']}, codec {row['codec']}"
+        data = bytes.fromhex(row["hex"])
+        run.ask(ProduceRequest, row["version"], note, **records_for(topic, data))
+        _read_back(run, topic, note)
+        first_ms = next(records.batches(data)).base_timestamp
+        for at_ms in (-3, first_ms, first_ms + 1, first_ms + 5 * _SECOND_MS):
+            wants = [{"name": topic.name, "partitions": [{"partition_index": 0, "timestamp": at_ms}]}]
+            when = "the highest timestamp" if at_ms < 0 else f"{at_ms - first_ms} ms after the first record"
+            run.ask(ListOffsetsRequest, 7, f"{note}: {when}", replica_id=-1, isolation_level=0, topics=wants)
+
+
+@case
+def refused_on_a_compacted_topic(run: Run) -> None:
+    """The second record has no key."""
+    topic = run.topic(1, cleanup_policy="compact")
+    for row in client_batches():
+        note = f"{row['client']}, codec {row['codec']}"
+        run.ask(ProduceRequest, row["version"], note, **records_for(topic, bytes.fromhex(row["hex"])))
+    _read_back(run, topic, "nothing is stored")
+
+
+def _read_back(run: Run, topic: Topic, note: str) -> None:
+    wanted = {"partition": 0, "fetch_offset": 0, "partition_max_bytes": 1 << 20}
+    wants = [{"topic": topic.name, "topic_id": topic.topic_id, "partitions": [wanted]}]
+    run.ask(FetchRequest, 12, f"{note}: read back", replica_id=-1, max_wait_ms=0, min_bytes=0, topics=wants)

@@ -1,0 +1,71 @@
+"""The brokers for the whole session, and the score card at its end.
+
+klamm is compared with the recorded responses of Kafka; with `--soak` with Kafka itself. `--pair LEFT,RIGHT` names two
+running brokers (kafka,kafka shows that a broker repeats what the normal form leaves). `--card FILE` writes the score.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from functools import cache, partial
+from pathlib import Path
+
+import pytest
+
+from compat.kit.differential.card import Card
+from compat.kit.differential.cases import SPECIAL, all_cases
+from compat.kit.differential.recording import brokers, replay
+from compat.kit.pairs import KINDS, SETTINGS, Pair, Wanted, running
+from compat.kit.running import Ran, run_case
+
+_card = pytest.StashKey[Card]()
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    group = parser.getgroup("compat")
+    group.addoption("--pair", default="", help="the two brokers to compare (default: klamm and the recording of Kafka)")
+    group.addoption("--card", type=Path, help="write the differential score card to this file, as JSON")
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if item.path.name == "test_cases.py" and item.config.getoption("--soak", False):
+        item.add_marker(pytest.mark.soak)
+
+
+@pytest.fixture(scope="session")
+def compared(request: pytest.FixtureRequest) -> Iterator[Callable[[str], Ran]]:
+    """Runs the case with a name."""
+    option = request.config.getoption
+    names = option("--pair", "") or ("klamm,kafka" if option("--soak", False) else "")
+    with ExitStack() as stack:
+
+        @cache
+        def pair_for(kind: str) -> Pair:
+            left, right = names.split(",")
+            wanted = Wanted(left, right, is_disposable=option("--disposable", False))
+            if kind and wanted.has_address:
+                pytest.skip("it takes a broker with settings of its own")
+            return stack.enter_context(running(wanted, KINDS.get(kind, SETTINGS)))
+
+        def on_both(name: str) -> Ran:
+            pair = pair_for(SPECIAL.get(name, ""))
+            return run_case(pair, name, all_cases()[name], pair.plan())
+
+        yield on_both if names else partial(replay, stack.enter_context(brokers("klamm")))
+
+
+@pytest.fixture(scope="session")
+def card(request: pytest.FixtureRequest) -> Card:
+    """The score card of this session."""
+    return request.config.stash.setdefault(_card, Card())
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    card = config.stash.get(_card, None)
+    if card is not None:
+        terminalreporter.write_line(f"differential: {card.summary()}")
+        path = config.getoption("--card", None)
+        if path is not None:
+            path.write_text(json.dumps(card.as_json(), indent=1) + "\n")

@@ -1,0 +1,82 @@
+"""A hash of the source of a case, with all that it uses from the modules of cases. Comments and layout do not count."""
+
+from __future__ import annotations
+
+import ast
+import hashlib
+import importlib
+import inspect
+from collections.abc import Callable, Iterator
+from functools import cache
+from typing import Any, Final
+
+_CASES: Final = ("compat.kit.differential.cases.", "compat.kit.differential.drawing")
+"""Changes of `run.py` or of the normal form are not followed: most do not change what a case records."""
+
+
+def fingerprint(function: Callable[..., Any]) -> str:
+    """Of a function at the top of its module; of the whole module for a case that is made by `add_case`."""
+    inner = getattr(function, "func", function)
+    module = inner.__module__
+    is_plain = inner is function and inner.__qualname__ in _definitions(module)
+    todo = [(module, name) for name in ([inner.__qualname__] if is_plain else _definitions(module))]
+    hashes: dict[tuple[str, str], str] = {}
+    while todo:
+        if (key := todo.pop()) not in hashes:
+            hashes[key], used = _described(*key)
+            todo += used
+    return hashlib.sha256(repr(sorted(hashes.items())).encode()).hexdigest()[:16]
+
+
+@cache
+def _definitions(module: str) -> dict[str, list[ast.stmt]]:
+    """Name -> the statements at the top of a module that define it. Other statements are under ""."""
+    definitions: dict[str, list[ast.stmt]] = {}
+    for statement in ast.parse(inspect.getsource(importlib.import_module(module))).body:
+        if isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
+            names = [statement.name]
+        elif isinstance(statement, ast.ImportFrom):
+            names = [alias.asname or alias.name for alias in statement.names]
+        else:
+            stored = (node for node in ast.walk(statement) if isinstance(node, ast.Name))
+            names = [node.id for node in stored if isinstance(node.ctx, ast.Store)] or [""]
+        for name in names:
+            definitions.setdefault(name, []).append(statement)
+    return definitions
+
+
+@cache
+def _described(module: str, name: str) -> tuple[str, list[tuple[str, str]]]:
+    """The hash of a definition, and the (module, name) of those that it uses."""
+    words: list[str] = []
+    used: list[tuple[str, str]] = []
+    for statement in _definitions(module).get(name, ()):
+        if isinstance(statement, ast.ImportFrom):
+            alias = next(alias for alias in statement.names if (alias.asname or alias.name) == name)
+            source = f"{statement.module}.{alias.name}"
+            if (statement.module or "").startswith(_CASES):
+                used.append((str(statement.module), alias.name))
+            elif source.startswith(_CASES) and inspect.ismodule(vars(importlib.import_module(module))[name]):
+                used += [(source, each) for each in _definitions(source)]
+        else:
+            words += _words(statement)
+            names = {node.id for node in ast.walk(statement) if isinstance(node, ast.Name)}
+            used += [(module, each) for each in names & _definitions(module).keys()]
+    return hashlib.sha256(" ".join(words).encode()).hexdigest(), used
+
+
+def _words(node: Any) -> Iterator[str]:
+    """Like `ast.dump`, which differs between versions of Python in empty fields; without docstrings."""
+    if isinstance(node, list):
+        for item in node:
+            yield from _words(item)
+    elif not isinstance(node, ast.AST):
+        yield repr(node)
+    elif isinstance(node, ast.Constant):
+        yield from [repr(node.value)] if node.value != "" else []
+    elif not (isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)):
+        yield f"({type(node).__name__}"
+        for field, value in ast.iter_fields(node):
+            if value is not None and (inside := list(_words(value))):
+                yield from (field, *inside)
+        yield ")"

@@ -1,0 +1,115 @@
+"""Groups of the consumer protocol, also with classic members, which downgrade and upgrade them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from compat.kit.differential.sequences.classic import ClassicMember, WithClassicMembers
+from compat.kit.differential.sequences.epoch_member import EpochMember
+from compat.kit.differential.sequences.sides import LASTING, LONG_MS
+from klamm.proxy.normal import Json
+
+
+class Consumer(EpochMember):
+    api = "ConsumerGroupHeartbeat"
+    sequence: ConsumerSequence
+
+    def joining(self) -> dict[str, Any]:
+        self.assigned: list[Json] = []
+        self.owned: list[Json] = []
+        sequence = self.sequence
+        return {
+            "rebalance_timeout_ms": LONG_MS,
+            "subscribed_topic_names": sequence.subscription() if sequence.chance(0.3) else [sequence.topic],
+            "server_assignor": sequence.assignor(),
+            "topic_partitions": [],
+        }
+
+    def staying(self) -> dict[str, Any]:
+        if self.sequence.chance(0.75):
+            self.owned = self.assigned
+        return {"topic_partitions": self.owned if self.sequence.chance(0.8) else None}
+
+    def changed(self) -> dict[str, Any]:
+        sequence = self.sequence
+        choices: list[dict[str, Any]] = [
+            {"subscribed_topic_names": sequence.subscription()},
+            {"subscribed_topic_names": sequence.subscription(), "rebalance_timeout_ms": LONG_MS - 1},
+            {"server_assignor": sequence.assignor()},
+            {"rack_id": sequence.random.choice("xy")},
+        ]
+        return sequence.random.choice(choices)
+
+    def take(self, response: Json) -> None:
+        if response["assignment"] is not None:
+            self.assigned = response["assignment"]["topic_partitions"]
+
+    def act(self) -> None:
+        sequence = self.sequence
+        for _ in sequence.burst():
+            match sequence.pick({"beat": 8, "commit": 1.5, "fetch": 0.5}):
+                case "beat":
+                    self.beat()
+                case "commit":
+                    sequence.commit(self.name, self.id, self.epoch, self.instance)
+                case _:
+                    sequence.fetch_offsets(self.name, self.id, self.epoch + sequence.mostly(0, -1, 1))
+
+
+class ConsumerSequence(WithClassicMembers):
+    """Assignments depend on the hashes of topic ids and member ids, so these are the same on both servers.
+
+    A sequence has one topic that grows, or the two lasting ones. Members choose their ids,
+    except static ones of the classic protocol: with them all members are static and use the range assignor.
+    """
+
+    def begin(self) -> None:
+        self.topic = f"{self.name}-t"
+        if self.chance(0.4):
+            self.topic = next(iter(LASTING))
+        else:
+            self.create_topic(self.topic, self.random.randrange(1, 6))
+        self._is_static, self._is_empty = self.chance(0.2), False
+        self._assignor = "range" if self._is_static or self.chance(0.7) else "uniform"
+        instances = self.instances("iji") if self._is_static else self.instances("---", "-ii")
+        self._consumers = [Consumer(self, *names) for names in instances]
+        self._classics: list[ClassicMember] = []
+        if self._is_static:
+            self._classics = [ClassicMember(self, "x", "j"), ClassicMember(self, "y", "k")]
+        elif self.chance(0.6):
+            self._classics = [ClassicMember(self, name, chosen_id=name) for name in "xy"]
+            del self._consumers[self.random.randrange(1, 4) :]
+        if self.chance(0.2):
+            # Assignments wait from the second on, until the interval is changed again.
+            self.configure_group({"consumer.assignment.interval.ms": 15000})
+
+    def assignor(self) -> str | None:
+        """One for each sequence: if two have as many members, Kafka raises the epoch with every heartbeat."""
+        return self._assignor if self._is_static or self.chance(0.25) else None
+
+    def subscription(self) -> list[str]:
+        if self.topic in LASTING:
+            return self.random.sample(list(LASTING), self.pick({1: 1, 2: 2}))
+        return super().subscription()
+
+    def move(self) -> None:
+        members: list[Consumer | ClassicMember] = [*self._consumers]
+        # Kafka forgets an empty group, without a record, when it refuses a JoinGroup for its unknown member id.
+        members += (member for member in self._classics if not (self._is_empty and member.id))
+        match self.pick({"member": 36, "tool": 2, "grow": self.topic in self.topics, "interval": 0.3}):
+            case "member":
+                self.random.choice(members).act()
+            case "tool":
+                self.administer()
+            case "grow":
+                self.add_partitions(self.topic)
+            case _:
+                self.configure_group({"consumer.assignment.interval.ms": 0})
+
+    def inspect(self) -> None:
+        (group,) = self.ask("ConsumerGroupDescribe", 1, group_ids=[self.name])["groups"]
+        self._is_empty = group["group_state"] == "Empty"
+        if group["error_code"]:
+            super().inspect()
+        else:
+            self.may_lack_leader = True

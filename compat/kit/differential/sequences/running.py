@@ -1,0 +1,62 @@
+"""Plays sequences by kind and seed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from queue import SimpleQueue
+from typing import Final, NamedTuple
+
+from compat.kit.differential.sequences.classic import ClassicSequence
+from compat.kit.differential.sequences.consumer import ConsumerSequence
+from compat.kit.differential.sequences.sequence import Difference, Sequence, Undecided
+from compat.kit.differential.sequences.share import ShareSequence
+from compat.kit.differential.sequences.sides import Side
+from compat.kit.differential.sequences.streams import StreamsSequence
+from compat.kit.differential.sequences.transactions import TransactionSequence
+
+KINDS: Final[Mapping[str, type[Sequence]]] = {
+    "classic": ClassicSequence,
+    "consumer": ConsumerSequence,
+    "share": ShareSequence,
+    "streams": StreamsSequence,
+    "transactions": TransactionSequence,
+}
+
+
+class Outcome(NamedTuple):
+    """`difference` is empty if there was none. `undecided` is the reason if the sequence had to end early."""
+
+    steps: list[str]
+    compared: int
+    difference: str = ""
+    undecided: str = ""
+
+
+def play(sides: tuple[Side, Side], kind: str, seed: int) -> Outcome:
+    """One sequence. The servers must not have played it before."""
+    sequence = KINDS[kind](sides, f"{kind}-{seed}", seed)
+    try:
+        sequence.play()
+    except Undecided as reason:
+        return Outcome(sequence.steps, sequence.compared, undecided=str(reason))
+    except (Difference, OSError) as error:
+        return Outcome(sequence.steps, sequence.compared, f"{type(error).__name__}: {error}")
+    return Outcome(sequence.steps, sequence.compared)
+
+
+def play_all(pairs: list[tuple[Side, Side]], kind: str, seeds: Iterable[int]) -> Iterator[tuple[int, Outcome]]:
+    """As many sequences at a time as there are pairs: each one spends most of its time waiting."""
+    free = SimpleQueue[tuple[Side, Side]]()
+    for pair in pairs:
+        free.put(pair)
+
+    def job(seed: int) -> tuple[int, Outcome]:
+        sides = free.get()
+        try:
+            return seed, play(sides, kind, seed)
+        finally:
+            free.put(sides)
+
+    with ThreadPoolExecutor(len(pairs)) as pool:
+        yield from pool.map(job, seeds)

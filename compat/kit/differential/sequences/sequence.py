@@ -1,0 +1,215 @@
+"""What all kinds of sequences share: steps on both servers, their comparison, and topics that change."""
+
+from __future__ import annotations
+
+import random
+from abc import ABC, abstractmethod
+from collections import defaultdict, deque
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, Final, NamedTuple, TypeVar
+
+from compat.kit.differential.sequences.sides import LONG_MS, Side
+from klamm.proxy.comparing import short, walk
+from klamm.proxy.normal import Json
+
+T = TypeVar("T")
+Move = Callable[[], object]
+Then = Callable[[Json], object]
+
+MOVES: Final = 40
+_WAITING_APIS: Final = ("JoinGroup", "SyncGroup")
+
+
+class Difference(Exception):
+    """The servers have given different responses."""
+
+
+class Undecided(Exception):
+    """Kafka's next responses are no measure: they depend on a random member id, or on a known fault of Kafka."""
+
+
+class _Sent(NamedTuple):
+    api: str
+    receive: list[Callable[[], Json]]
+    then: Then | None
+
+
+class Sequence(ABC):
+    """The steps of one seed. `steps` has them as text, and `compared` counts the responses."""
+
+    def __init__(self, sides: tuple[Side, Side], name: str, seed: int) -> None:
+        self.sides, self.name, self.random = sides, name, random.Random(seed)
+        self.steps: list[str] = []
+        self.compared = 0
+        self.topics: dict[str, int] = {}
+        """The topics of this sequence, with their number of partitions."""
+        self.sent: defaultdict[str, deque[_Sent]] = defaultdict(deque)
+        """The requests of each client that have no response yet."""
+        self._has_changed = False
+        self._thread = ThreadPoolExecutor(1)
+
+    @abstractmethod
+    def begin(self) -> None:
+        """Create topics and members."""
+
+    @abstractmethod
+    def move(self) -> None:
+        """One thing happens, such as a few requests of one member."""
+
+    def inspect(self) -> None:  # noqa: B027
+        """Compare the state after a move."""
+
+    def end(self) -> None:  # noqa: B027
+        """Compare what is left."""
+
+    def play(self) -> None:
+        """Raises Difference or Undecided."""
+        try:
+            self.begin()
+            for _ in range(MOVES):
+                self.move()
+                self.settle()
+                self.inspect()
+            self.end()
+        finally:
+            self.on_both(self._clean)
+            self._thread.shutdown()
+
+    def _clean(self, side: Side) -> None:
+        side.reset()
+        for topic in self.topics:
+            side.delete_topic(topic)
+            del side.topic_ids[topic]
+
+    # Chance
+
+    def chance(self, probability: float) -> bool:
+        return self.random.random() < probability
+
+    def pick(self, weights: Mapping[T, float]) -> T:
+        return self.random.choices(list(weights), list(weights.values()))[0]
+
+    def mostly(self, usual: T, *others: T) -> T:
+        """One of `others` in one of ten cases."""
+        return self.random.choice(others) if self.chance(0.1) else usual
+
+    def instances(self, *choices: str) -> list[tuple[str, str | None]]:
+        """Names of members, with the instance ids of one of `choices`: a letter for each, or a dash for none."""
+        ids = self.random.choice(choices)
+        return [(name, None if one == "-" else one) for name, one in zip("abcd", ids, strict=False)]
+
+    def burst(self) -> range:
+        """How many requests a client sends before it reads a response."""
+        return range(self.pick({1: 8, 2: 1, 3: 1}))
+
+    # Steps
+
+    def send(self, client: str, api: str, version: int, then: Then | None = None, **values: Any) -> None:
+        """Send a request to both servers. `then` gets the response, once `settle` has compared it."""
+        self._await_metadata()
+        self.steps.append(f"{client}: {api} v{version} {shown(values)}")
+        self.sent[client].append(_Sent(api, [side[client].begin(api, version, **values) for side in self.sides], then))
+
+    def settle(self) -> None:
+        """Receive all responses but those that wait for other members on both servers."""
+        while client := self._next_client():
+            api, receive, then = self.sent[client].popleft()
+            response = self.compare(f"{client}: {api}", *(self.normal(api, _received(one)) for one in receive))
+            if then is not None:
+                then(response)
+
+    def _next_client(self) -> str | None:
+        clients = sorted(client for client, sent in self.sent.items() if sent)
+        for client in clients:
+            if self.sent[client][0].api not in _WAITING_APIS:
+                return client
+        if clients:
+            self.await_groups()
+        return next((client for client in clients if any(side[client].has_response for side in self.sides)), None)
+
+    def await_groups(self) -> None:
+        """Wait until the group coordinators have served the requests that were sent on other connections."""
+        self.on_both(
+            lambda side: [side.call("Heartbeat", 0, group_id="none", generation_id=0, member_id="") for _ in range(3)]
+        )
+
+    def ask(self, api: str, version: int, **values: Any) -> Json:
+        """A request of the administrator, and its compared response."""
+        self._await_metadata()
+        responses = [side["admin"].begin(api, version, **values) for side in self.sides]
+        return self.compare(f"{api} v{version} {shown(values)}", *(self.normal(api, one()) for one in responses))
+
+    def both(self, step: str, do: Callable[[Side], Json]) -> Json:
+        """A step for which the servers may need different numbers of requests. Its result is compared."""
+        self._await_metadata()
+        return self.compare(step, *self.on_both(do))
+
+    def on_both(self, do: Callable[[Side], T]) -> list[T]:
+        """At the same time."""
+        left, right = self.sides
+        other = self._thread.submit(do, right)
+        try:
+            own = do(left)
+        finally:
+            other.exception()
+        return [own, other.result()]
+
+    def normal(self, api: str, response: Json) -> Json:
+        """What is compared of a response."""
+        return response
+
+    def compare(self, step: str, left: Json, right: Json) -> Json:
+        self.compared += 1
+        self.steps.append(f"{step} -> {shown(right)}")
+        names = " | ".join(side.name for side in self.sides)
+        found = [f"{path}: {short(a, 300)} | {short(b, 300)}" for path, a, b in walk("", left, right)]
+        if found:
+            raise Difference(f"{step.split(' {')[0]} ({names})\n  " + "\n  ".join(found[:8]))
+        return right
+
+    # Topics
+
+    def change(self, step: str, do: Callable[[Side], object]) -> None:
+        """Change metadata on both servers."""
+        self.steps.append(step)
+        self.on_both(do)
+        self._has_changed = True
+
+    def _await_metadata(self) -> None:
+        if self._has_changed:
+            self._has_changed = False
+            self.on_both(Side.await_metadata)
+
+    def create_topic(self, name: str, partitions: int, settings: dict[str, Any] | None = None) -> None:
+        self.topics[name] = partitions
+        self.change(
+            f"create {name}, {partitions} partitions", lambda side: side.create_topic(name, partitions, settings or {})
+        )
+
+    def add_partitions(self, topic: str) -> None:
+        self.topics[topic] += self.pick({1: 2, 2: 1})
+        rows = [{"name": topic, "count": self.topics[topic], "assignments": None}]
+        self.change(
+            f"{topic} gets {self.topics[topic]} partitions",
+            lambda side: side.call("CreatePartitions", 3, topics=rows, timeout_ms=LONG_MS, validate_only=False),
+        )
+
+    def configure_group(self, settings: dict[str, Any]) -> None:
+        self.change(f"configure the group: {settings}", lambda side: side.configure(32, self.name, settings))
+
+
+def _received(receive: Callable[[], Json]) -> Json:
+    try:
+        return receive()
+    except OSError as error:
+        return str(error)
+
+
+def shown(value: Json) -> str:
+    """A value as short text, without the fields that are empty or 0."""
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{name}: {shown(inner)}" for name, inner in value.items() if inner or inner == []) + "}"
+    if isinstance(value, list):
+        return "[" + ", ".join(map(shown, value)) + "]"
+    return "..." if callable(value) else short(value, 100)

@@ -1,0 +1,31 @@
+"""Every case on both brokers: what differs must be known."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from compat.kit.differential.card import Card
+from compat.kit.differential.cases import all_cases
+from compat.kit.differential.recording import failure
+from compat.kit.running import Ran
+
+CASES = all_cases()
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_case(name: str, compared: Callable[[str], Ran], card: Card) -> None:
+    ran = compared(name)
+    unexplained = card.add(name, ran.left, ran.differences, ran.cut, ran.skipped)
+    unexplained += card.texts.add(name, ran.left, ran.right)
+    assert not ran.broken, f"the case itself is wrong: {ran.broken}"
+    if unexplained:
+        pytest.fail(failure(name, unexplained), pytrace=False)
+
+
+def test_every_known_difference_is_met(request: pytest.FixtureRequest, card: Card) -> None:
+    if card.cases < len(CASES) or request.config.getoption("--pair", "") not in ("", "klamm,kafka"):
+        pytest.skip("only after all cases have run on klamm and Kafka")
+    # What a random request runs into may depend on the state that Kafka's order of threads has left.
+    assert [place for place in card.unused() if not str(place.case).startswith("random_requests.")] == []

@@ -1,0 +1,86 @@
+"""Compares the words of error messages, apart from behaviour: only where both servers send a message.
+
+A message that only one of them sends is a difference of the responses (`comparing.py`).
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from compat.kit.differential.comparing import Difference, describe
+from compat.kit.differential.known import KNOWN, Known, Place, explanation
+from compat.kit.differential.run import Step
+
+_SET: Final = re.compile(r"(?<=[\[{])[^\[\]{}]*[A-Za-z][^\[\]{}]*(?=[\]}])")
+"""The entries of a Java set or map of names. Lists of numbers, such as replicas, have a defined order."""
+_REQUEST: Final = re.compile(r"Request\(processor=.*\)")
+_LINES_A_CASE: Final = 12
+
+
+def comparable(words: str) -> str:
+    """A message with the entries of its sets sorted, and without the text of Kafka's request object."""
+    words = _REQUEST.sub("<request>", words)
+    return _SET.sub(lambda found: ", ".join(sorted(found[0].split(", "))), words)
+
+
+def pairs(case: str, left: Sequence[Step], right: Sequence[Step]) -> Iterator[Difference]:
+    """The messages of both servers that are at the same place of the same step, whether they differ or not."""
+    for number, (a, b) in enumerate(zip(left, right, strict=False)):
+        if a[:3] != b[:3]:
+            return
+        others = {path: words for path, words in b.texts}  # noqa: C416 (recorded pairs are lists)
+        for path, words in a.texts:
+            if path in others:
+                yield Difference(case, number, a.api, a.version, a.note, path, words, others[path])
+
+
+class TextCard:
+    """Counts the messages of a run. `known`: the differences that count as explained."""
+
+    def __init__(self, known: Sequence[Known] = KNOWN) -> None:
+        self._known = [entry._replace(places=entry.texts) for entry in known]
+        self.used: set[Place] = set()
+        self._responses = 0
+        self._seen: dict[int | str, Counter[str]] = {"equal": Counter(), "unexplained": Counter()}
+        """"equal", "unexplained" or the number of a known difference -> the messages of the reference."""
+        self._differences: dict[str, list[str]] = {}
+
+    def add(self, case: str, left: Sequence[Step], right: Sequence[Step]) -> list[Difference]:
+        """Count the messages of a case, and return those that differ for no known reason."""
+        unexplained = []
+        found = list(pairs(case, left, right))
+        self._responses += len({pair.step for pair in found})
+        for pair in found:
+            verdict: int | str = "equal"
+            if comparable(pair.left) != comparable(pair.right):
+                if reason := explanation(pair, self._known):
+                    verdict = reason[0]
+                    self.used.add(reason[1])
+                else:
+                    verdict = "unexplained"
+                    unexplained.append(pair)
+            self._seen.setdefault(verdict, Counter())[comparable(pair.right)] += 1
+        if unexplained:
+            self._differences[case] = describe(unexplained)[:_LINES_A_CASE]
+        return unexplained
+
+    def as_json(self) -> dict[str, Any]:
+        """The counts. A distinct message is equal only if it is equal in every response."""
+        differing = {words for verdict, seen in self._seen.items() if verdict != "equal" for words in seen}
+        explained = {verdict: seen for verdict, seen in self._seen.items() if isinstance(verdict, int)}
+        return {
+            "responses": self._responses,
+            "messages": sum(seen.total() for seen in self._seen.values()),
+            "equal": self._seen["equal"].total(),
+            "unexplained": self._seen["unexplained"].total(),
+            "distinct": len(differing | self._seen["equal"].keys()),
+            "distinct_equal": len(self._seen["equal"].keys() - differing),
+            "explained": [
+                {"known": number, "messages": seen.total(), "distinct": len(seen)}
+                for number, seen in sorted(explained.items())
+            ],
+            "differences": self._differences,
+        }

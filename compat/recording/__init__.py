@@ -1,0 +1,4 @@
+"""These programs record facts with real Kafka, for tests/data.
+
+Begin with `release/`.
+"""

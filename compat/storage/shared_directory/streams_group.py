@@ -1,0 +1,90 @@
+"""A streams group whose members go on when the other broker takes over the directory: no fencing, no rebalance."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from compat.kit.differential.cases.streams_groups import KINDS, NO_TASKS, internal, part, topology
+from compat.storage.shared_directory.asking import OF_GROUP, Asking
+from compat.storage.shared_directory.commits import Commits
+from klamm.kproto import errors
+from klamm.kproto.messages.streams_group_describe import StreamsGroupDescribeRequest
+from klamm.kproto.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
+
+GROUP = "streams members"
+INTERNAL_TOPICS = {"between": 3, "store": 3}
+"""The group has them created, unless they exist."""
+
+
+class StreamsGroup:
+    """What the members have; they live longer than a broker."""
+
+    def __init__(self, topic: str) -> None:
+        self._topic = topic
+        self._commits = Commits(GROUP, topic)
+        self._epochs: dict[str, int] = {}
+        self._owned: dict[str, dict[str, Any]] = {}
+        self._before: Any = None
+
+    def begin(self, asking: Asking) -> None:
+        between = internal("between", 3, retention_ms="-1", cleanup_policy="delete")
+        store = internal("store", cleanup_policy="compact")
+        application = topology(
+            part(0, self._topic, repartition_sink_topics=["between"]),
+            part(1, repartition_source_topics=[between], state_changelog_topics=[store]),
+        )
+        more = {"rebalance_timeout_ms": 60000, "topology": application}
+        endpoint, tags = {"host": "h", "port": 1}, [{"key": "zone", "value": "z"}]
+        self._beat(asking, "a", process_id="p", user_endpoint=endpoint, **more)
+        self._beat(asking, "b", process_id="q", client_tags=tags, rack_id="r", **more)
+        self._beat(asking, "c", process_id="q", instance_id="static", **more)
+
+        def settle() -> bool | None:
+            for member in self._epochs:
+                self._beat(asking, member)
+            return _described(asking).group_state == "Stable" or None
+
+        asking.until("a stable group", settle)
+        self._before = _described(asking)
+
+    def advance(self, asking: Asking) -> None:
+        for member in self._epochs:
+            self._beat(asking, member)
+        assert _described(asking) == self._before
+        self._commits.advance(asking, "a", self._epochs["a"])
+
+    def _beat(self, asking: Asking, member: str, **more: Any) -> None:
+        values = {
+            "group_id": GROUP,
+            "member_id": member,
+            "member_epoch": self._epochs.get(member, 0),
+            "endpoint_information_epoch": -1,
+            **self._owned.get(member, NO_TASKS),
+            **more,
+        }
+        response = asking.coordinated(OF_GROUP, GROUP, StreamsGroupHeartbeatRequest, 1, **values)
+        assert response.error_code == errors.NONE, response
+        self._epochs[member] = response.member_epoch
+        if response.active_tasks is not None:
+            self._owned[member] = {
+                kind: [
+                    {"subtopology_id": task.subtopology_id, "partitions": task.partitions}
+                    for task in getattr(response, kind)
+                ]
+                for kind in KINDS
+            }
+
+
+def _described(asking: Asking) -> Any:
+    """The group, with its members and lists in a fixed order.
+
+    After a restart Kafka shows partition counts of internal topics only when the group has changed.
+    """
+    values = {"group_ids": [GROUP], "include_authorized_operations": False}
+    (group,) = asking.ask(StreamsGroupDescribeRequest, 1, **values).groups
+    group.members.sort(key=lambda member: member.member_id)
+    for subtopology in group.topology.subtopologies:
+        for topic in (*subtopology.repartition_source_topics, *subtopology.state_changelog_topics):
+            topic.partitions = 0
+            topic.topic_configs.sort(key=lambda config: config.key)
+    return group

@@ -1,0 +1,44 @@
+"""The clients of a broker go on when another one takes over its directory: groups of all kinds, and transactions."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from compat.storage.shared_directory.asking import Asking
+from compat.storage.shared_directory.brokers import Place
+from compat.storage.shared_directory.clients import EXPIRES, SETTINGS, TOPICS, advance_all, all_clients, begin_all
+from compat.storage.shared_directory.reading import Reading, differences, read_all
+from compat.storage.shared_directory.transactions import EXPIRING
+
+pytestmark = [pytest.mark.needs("java", "mvn"), pytest.mark.timeout(600)]
+
+
+@pytest.mark.parametrize(
+    ("kinds", "kill"),
+    [(("klamm", "kafka", "klamm"), False), (("kafka", "klamm", "kafka"), True), (("klamm", "kafka"), True)],
+    ids=["klamm, Kafka, klamm", "Kafka, klamm, Kafka, all killed", "klamm killed, Kafka"],
+)
+def test_everything_goes_on(kinds: tuple[str, ...], kill: bool, tmp_path: Path) -> None:
+    place, clients = Place(tmp_path / "place"), all_clients()
+    last: Reading = {}
+    for life, kind in enumerate(kinds):
+        broker = place.start(kind, **SETTINGS, **(EXPIRES if life else {}))
+        asking = Asking(place.bootstrap)
+        try:
+            if life == 0:
+                for name, partitions in TOPICS.items():
+                    asking.create(name, partitions)
+                begin_all(clients, asking)
+            else:
+                found = differences(last, read_all(place.bootstrap, ()))
+                assert [line for line in found if not line.startswith(EXPIRING)] == []
+            advance_all(clients, asking)
+            last = read_all(place.bootstrap, ())
+        finally:
+            asking.close()
+            if kill:
+                broker.kill()
+            else:
+                broker.stop()

@@ -1,0 +1,50 @@
+"""klamm goes on with the data directories of earlier releases, of Kafka and of klamm itself."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from compat.harness.waiting import wait_until
+from compat.storage.shared_directory.asking import Asking
+from compat.storage.shared_directory.brokers import Place
+from compat.storage.shared_directory.maker import GROUPS, Maker
+from compat.storage.shared_directory.reading import differences, read_all
+from compat.storage.shared_directory.recorded import RECORDED, lasting, unpack
+from compat.storage.shared_directory.recorded_state import STATES, read, running
+
+
+@pytest.mark.parametrize("name", sorted(file.name.partition(".tar")[0] for file in RECORDED.glob("*.tar.xz")))
+def test_recorded_directory(name: str, tmp_path: Path) -> None:
+    place = Place(tmp_path)
+    recorded = unpack(name, place)
+    assert len(recorded) > 1000
+    broker = place.start("klamm")
+    try:
+        assert differences(recorded, lasting(read_all(place.bootstrap, GROUPS))) == []
+        asking = Asking(place.bootstrap)
+        try:
+            Maker(place, seed=6).fill(asking)
+        finally:
+            asking.close()
+        grown = read_all(place.bootstrap, GROUPS)
+        assert len(grown) > len(recorded)
+        broker.restart(kill=True)
+        assert differences(grown, read_all(place.bootstrap, GROUPS)) == []
+        broker.stop()
+    finally:
+        broker.kill()
+
+
+@pytest.mark.parametrize("name", sorted(file.name.partition(".tar")[0] for file in STATES.glob("*.tar.xz")))
+def test_recorded_state(name: str, tmp_path: Path) -> None:
+    place = Place(tmp_path)
+    recorded = unpack(f"state/{name}", place)
+    assert all(recorded.values())
+    for _ in range(2):
+        with running(place) as broker:
+            # Coordinators load their partitions after the start.
+            wait_until(
+                lambda: not differences(recorded, read(broker)), lambda: "\n".join(differences(recorded, read(broker)))
+            )
