@@ -19,7 +19,7 @@ class FakeTimer:
 
 
 class FakeClock:
-    """`klamm.runtime.seams.Clock` for tests. `advance` runs due calls in order, each at its own time."""
+    """`klamm.runtime.clock.Clock` for tests. `advance` runs due calls in order, each at its own time."""
 
     def __init__(self, now_ms: float = START_MS) -> None:
         self.now_ms = now_ms

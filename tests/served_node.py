@@ -18,7 +18,8 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.schema import Message
 from klamm.log.disk.memory_disk import MemoryDisk
-from klamm.runtime.seams import SystemClock, TcpNetwork
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
 

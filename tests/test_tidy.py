@@ -15,12 +15,12 @@ SOURCES = sorted((ROOT / "klamm").rglob("*.py"))
 FUNCTION_LINES_MAX = 70
 BANNED_NAMES = {"utils", "util", "common", "helpers", "helper", "manager", "misc"}
 
-# Only `seams.py` reads clocks and draws randomness; the tools for people (command line, test API) wait for processes.
+# Only these read clocks and draw randomness; the tools for people (command line, test API) wait for processes.
 OUTSIDE_WORLD = re.compile(
     r"\b(time\.time|time\.time_ns|time\.monotonic|time\.monotonic_ns|time\.sleep|asyncio\.sleep|uuid4\(|os\.urandom"
     r"|random\.(random|randrange|randint|choice|shuffle|Random)|datetime\.now|datetime\.utcnow|secrets\.)"
 )
-OUTSIDE_ALLOWED = ("runtime/seams.py", "cli/", "testing/", "presets/")
+OUTSIDE_ALLOWED = ("runtime/clock.py", "runtime/entropy.py", "cli/", "testing/", "presets/")
 # Files of partitions, checkpoints and metadata are opened by `log/disk/disk.py` alone.
 FILES = re.compile(
     r"(?<!def )(?<![\w.])open\(|\bos\.(open|fsync|rename|replace|unlink|remove|mkdir|makedirs)\(|\bshutil\.|\bPath\("
@@ -58,7 +58,7 @@ def test_source(path: Path) -> None:
     code = code_of(path)
     if not name.startswith(OUTSIDE_ALLOWED):
         found = OUTSIDE_WORLD.search(code)
-        assert found is None, f"{found and found[0]}: the outside world comes in through klamm.runtime.seams"
+        assert found is None, f"{found and found[0]}: the outside world comes in through klamm.runtime"
     if not name.startswith(FILES_ALLOWED):
         found = FILES.search(code)
         assert found is None, f"{found and found[0]}: files are opened in log/disk/disk.py"

@@ -27,7 +27,7 @@ from klamm.log.dirs.meta_properties import FILE as META_PROPERTIES
 from klamm.log.dirs.meta_properties import read as read_meta_properties
 from klamm.log.disk.disk import LockedError, ReadOnlyDisk, RealDisk
 from klamm.metadata.storage_format import StorageError
-from klamm.runtime.seams import SystemEntropy
+from klamm.runtime.entropy import SystemEntropy
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.environment import settings_from
 from klamm.server.config.listeners import parse_listeners

@@ -23,7 +23,8 @@ from klamm.kproto.messages.describe_topic_partitions import (
     DescribeTopicPartitionsResponse,
 )
 from klamm.kproto.uuids import uuid_text
-from klamm.runtime.seams import SystemClock, TcpNetwork, TlsClientNetwork
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork, TlsClientNetwork
 from klamm.server.config.addresses import Address
 
 if TYPE_CHECKING:

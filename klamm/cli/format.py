@@ -106,7 +106,7 @@ def format_node(args: argparse.Namespace) -> tuple[BrokerConfig, Formatted]:
     """
     from klamm.log.disk.disk import RealDisk
     from klamm.metadata.scram_arguments import parse_credential
-    from klamm.runtime.seams import SystemEntropy
+    from klamm.runtime.entropy import SystemEntropy
     from klamm.server.formatting import format_directories, parse_initial_controllers
 
     config = load_config(args, os.environ)

@@ -85,7 +85,8 @@ def _repair(args: argparse.Namespace, disk: RealDisk, paths: Sequence[str]) -> i
     from klamm.log.disk.disk import ReadOnlyDisk
     from klamm.log.tools.repair.actions import Actions
     from klamm.metadata.storage_repair import repair_storage
-    from klamm.runtime.seams import StoppedClock, SystemEntropy
+    from klamm.runtime.clock import StoppedClock
+    from klamm.runtime.entropy import SystemEntropy
 
     reading = ReadOnlyDisk()
     found: list[Finding] = []

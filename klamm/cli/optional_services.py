@@ -15,7 +15,7 @@ from klamm.server.config.addresses import Address, address_text, parse_voters
 from klamm.server.config.values import ConfigError
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Network
+    from klamm.runtime.network import Network
     from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.http_services import HttpPort, HttpService

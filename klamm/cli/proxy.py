@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from klamm.kproto.message_summary import TopicNames
     from klamm.proxy.proxy import Proxy
     from klamm.proxy.watcher import Watcher
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
 
 _FLUSH_MS = 200.0
 
@@ -212,7 +212,9 @@ async def _run_proxy(
     from klamm.kproto.message_summary import TopicNames
     from klamm.proxy.faults import Faults
     from klamm.proxy.proxy import Proxy
-    from klamm.runtime.seams import SeededEntropy, SystemClock, SystemEntropy, TcpNetwork, TlsClientNetwork
+    from klamm.runtime.clock import SystemClock
+    from klamm.runtime.entropy import SeededEntropy, SystemEntropy
+    from klamm.runtime.network import TcpNetwork, TlsClientNetwork
 
     loop = asyncio.get_running_loop()
     clock, names = SystemClock(loop), TopicNames()

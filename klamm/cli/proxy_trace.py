@@ -41,7 +41,8 @@ def run_trace(args: argparse.Namespace, to: Address | None, access: Access) -> i
 def _replay(args: argparse.Namespace, trace: Trace, to: Address, access: Access) -> int:
     from klamm.kproto.errors import KafkaError
     from klamm.proxy.replay import CLOSED, RESPONSE_TIMEOUT_MS, Replay, difference_lines, summary
-    from klamm.runtime.seams import SystemClock, TcpNetwork, TlsClientNetwork
+    from klamm.runtime.clock import SystemClock
+    from klamm.runtime.network import TcpNetwork, TlsClientNetwork
 
     async def replayed() -> Result:
         clock = SystemClock(asyncio.get_running_loop())

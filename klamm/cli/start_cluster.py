@@ -31,7 +31,7 @@ from klamm.cli.rolling_restart import check_health
 from klamm.cli.settings_sources import read_sources
 from klamm.cli.supervisor import Supervisor
 from klamm.kproto.uuids import uuid_text
-from klamm.runtime.seams import SystemEntropy
+from klamm.runtime.entropy import SystemEntropy
 from klamm.server.config.addresses import Address
 from klamm.server.config.broker_config import parse_overrides
 from klamm.server.config.environment import cluster_id_from

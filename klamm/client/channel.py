@@ -30,7 +30,8 @@ from klamm.runtime.reply import Reply
 if TYPE_CHECKING:
     from klamm.client.sasl_login import Login
     from klamm.kproto.messages.api_versions import ApiVersionsResponse
-    from klamm.runtime.seams import Clock, Network, Timer
+    from klamm.runtime.clock import Clock, Timer
+    from klamm.runtime.network import Network
 
 log = logging.getLogger(__name__)
 

@@ -13,7 +13,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.sasl_authenticate import SaslAuthenticateRequest
 from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest
-from klamm.runtime.seams import SystemEntropy
+from klamm.runtime.entropy import SystemEntropy
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from klamm.console.peers import Peers
     from klamm.http.message import Handler, Request
     from klamm.runtime.io_thread import IoThread
-    from klamm.runtime.seams import Network
+    from klamm.runtime.network import Network
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
 

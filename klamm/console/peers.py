@@ -11,7 +11,8 @@ from klamm.http.message import Request
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from klamm.runtime.seams import Clock, Network
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.network import Network
     from klamm.runtime.steps import Work
     from klamm.server.config.addresses import Address
 

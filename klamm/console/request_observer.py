@@ -15,7 +15,7 @@ from klamm.server.network.routes import find_route
 
 if TYPE_CHECKING:
     from klamm.metadata.node_metadata import MetadataNode
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
     from klamm.server.network.connection import Connection
     from klamm.server.network.listener import Serve
     from klamm.server.network.node_listeners import NodeListeners

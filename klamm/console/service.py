@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from klamm.console.api import ConsoleApi
     from klamm.http.message import Request, Response
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
+    from klamm.runtime.network import Network
     from klamm.runtime.reply import Reply
-    from klamm.runtime.seams import Network
     from klamm.server.broker import Broker
     from klamm.server.config.addresses import Address
 

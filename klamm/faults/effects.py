@@ -9,7 +9,7 @@ from klamm.faults import rules
 if TYPE_CHECKING:
     from klamm.faults.rules import Rule
     from klamm.kproto.frame import Chunks
-    from klamm.runtime.seams import Entropy
+    from klamm.runtime.entropy import Entropy
 
 _GARBLE_FROM: Final = 8
 """Size and correlation id stay: the frame still arrives, as the response to its request."""

@@ -13,7 +13,7 @@ from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 if TYPE_CHECKING:
     from klamm.faults.rules import Rule
     from klamm.kproto.schema import Message
-    from klamm.runtime.seams import Entropy
+    from klamm.runtime.entropy import Entropy
 
 Topics = dict[str, list[int]]
 """Name -> partitions."""

@@ -13,7 +13,8 @@ from klamm.runtime.reply import Reply
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from klamm.runtime.seams import Clock, Network
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.network import Network
 
 
 class NotSentError(OSError):

@@ -15,7 +15,7 @@ from klamm.http.streamed_body import StreamedBody
 from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Clock, Timer
+    from klamm.runtime.clock import Clock, Timer
 
 log = logging.getLogger(__name__)
 

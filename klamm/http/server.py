@@ -9,7 +9,8 @@ from klamm.http.connection import BodyMemory, HttpConnection, Limits
 
 if TYPE_CHECKING:
     from klamm.http.message import Handler
-    from klamm.runtime.seams import Clock, Listening, Network, TlsContext
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.network import Listening, Network, TlsContext
 
 
 class HttpServer:

@@ -13,8 +13,8 @@ from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.runtime.clock import Clock, Timer
 from klamm.runtime.reply import Reply
-from klamm.runtime.seams import Clock, Timer
 from klamm.runtime.timers import CancelTimer, SetTimer, Timers
 
 log = logging.getLogger(__name__)

@@ -27,7 +27,8 @@ if TYPE_CHECKING:
     from klamm.metadata.image.cluster import ControllerRegistration
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.metadata.metadata_log import MetadataLog
-    from klamm.runtime.seams import Clock, Entropy
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.entropy import Entropy
 
 R = TypeVar("R")
 

@@ -40,8 +40,8 @@ if TYPE_CHECKING:
     from klamm.client.channel import Traffic
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.metadata.raft.replica_events import Effect, Input
+    from klamm.runtime.clock import Clock, Timer
     from klamm.runtime.io_thread import Completion
-    from klamm.runtime.seams import Clock, Timer
 
 _logger = logging.getLogger(__name__)
 

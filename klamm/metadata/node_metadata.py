@@ -49,7 +49,8 @@ if TYPE_CHECKING:
     from klamm.metadata.raft.log_index import OffsetAndEpoch
     from klamm.metadata.replication import MetadataReplication
     from klamm.metadata.snapshot_file import Snapshot
-    from klamm.runtime.seams import Clock, Entropy
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.entropy import Entropy
 
 _logger = logging.getLogger(__name__)
 

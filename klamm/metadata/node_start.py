@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from klamm.log.dirs.log_dir import LogDir
     from klamm.log.dirs.log_dirs import LogDirs
     from klamm.log.partition.partition_log import PartitionLog
-    from klamm.runtime.seams import Entropy
+    from klamm.runtime.entropy import Entropy
 
 
 class MetadataSettings(NamedTuple):

@@ -18,7 +18,7 @@ from klamm.metadata.snapshot_file import encode_snapshot, file_name, find_snapsh
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataImage
     from klamm.metadata.metadata_log import MetadataLog
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
 
 _logger = logging.getLogger(__name__)
 

@@ -26,7 +26,8 @@ if TYPE_CHECKING:
     from klamm.log.tools.verify.directory_check import DirectoryChecked
     from klamm.log.tools.verify.partition_check import PartitionChecked
     from klamm.metadata.storage_check import StorageChecked
-    from klamm.runtime.seams import Clock, Entropy
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.entropy import Entropy
 
 
 def repair_storage(

@@ -15,7 +15,7 @@ from klamm.metrics.page import labels
 if TYPE_CHECKING:
     from klamm.metrics.page import Page
     from klamm.metrics.rates import Rates
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
 
 _HEAP: Final = labels(area="heap")
 _THREAD: Final = getattr(resource, "RUSAGE_THREAD", resource.RUSAGE_SELF)

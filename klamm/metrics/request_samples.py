@@ -18,7 +18,7 @@ from klamm.runtime.reply import Reply
 from klamm.server.network.request_counts import is_follower
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Clock, Timer
+    from klamm.runtime.clock import Clock, Timer
     from klamm.server.network.connection import Connection
     from klamm.server.network.listener import Listener
     from klamm.server.network.node_listeners import NodeListeners

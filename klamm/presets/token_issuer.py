@@ -20,7 +20,8 @@ from klamm.server.config.client_listener import advertised_host
 
 if TYPE_CHECKING:
     from klamm.http.message import Request
-    from klamm.runtime.seams import Clock, Network
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.network import Network
 
 AUDIENCE: Final = "kafka"
 ISSUER: Final = "klamm"

@@ -13,13 +13,14 @@ from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCre
 from klamm.log.disk.disk import RealDisk
 from klamm.metadata.scram_keys import ITERATIONS_MIN, MECHANISMS, keys_of, salted_password
 from klamm.presets.preset import SCRAM_MECHANISM, USERS
-from klamm.runtime.seams import SystemClock, TcpNetwork
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
 from klamm.server.config.profiles import DEFAULT_HOST
 
 if TYPE_CHECKING:
     from klamm.kproto.metadata_records import UserScramCredentialRecord
     from klamm.presets.token_issuer import TokenIssuer
-    from klamm.runtime.seams import Entropy
+    from klamm.runtime.entropy import Entropy
     from klamm.server.broker import Broker
 
 log = logging.getLogger(__name__)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from klamm.kproto.message_summary import TopicNames
     from klamm.proxy.exchange import Exchange
     from klamm.proxy.lane import Held, Lane
-    from klamm.runtime.seams import Entropy
+    from klamm.runtime.entropy import Entropy
 
 _SIZE: Final = struct.Struct(">i")
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from klamm.kproto.frame import Chunks
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
 
 LANE_BYTES_MAX: Final = 4 * 1024 * 1024
 """While a lane holds more, its source is paused."""

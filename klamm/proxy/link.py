@@ -25,7 +25,8 @@ if TYPE_CHECKING:
     from klamm.kproto.message_summary import TopicNames
     from klamm.proxy.faults import Faults
     from klamm.proxy.watcher import Watcher
-    from klamm.runtime.seams import Clock, Network
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.network import Network
 
 _FIRST_FRAME_SIZE_MAX: Final = 0x10000000
 """No connection begins with a larger request: such bytes are another protocol."""

@@ -9,7 +9,7 @@ from klamm.kproto.apis import APIS
 from klamm.proxy import trace as kinds
 from klamm.proxy.exchange import Exchange, read_exchange
 from klamm.proxy.trace import Event, Trace
-from klamm.runtime.seams import StoppedClock
+from klamm.runtime.clock import StoppedClock
 
 if TYPE_CHECKING:
     from klamm.proxy.addresses import Address

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
     from klamm.proxy.addresses import Address
     from klamm.proxy.faults import Faults
     from klamm.proxy.watcher import Watcher
-    from klamm.runtime.seams import Clock, Listening, Network
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.network import Listening, Network
 
 log = logging.getLogger(__name__)
 

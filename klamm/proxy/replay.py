@@ -30,7 +30,8 @@ from klamm.proxy.variables import Variables
 
 if TYPE_CHECKING:
     from klamm.client.sasl_login import Login
-    from klamm.runtime.seams import Clock, Network
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.network import Network
 
 RESPONSE_TIMEOUT_MS: Final = 30_000.0
 _RETRY_TIMEOUT_MS: Final = 15_000.0

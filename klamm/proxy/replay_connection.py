@@ -15,7 +15,7 @@ from klamm.proxy.exchange import read_exchange
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
 
 _SIZE: Final = struct.Struct(">i")
 _FRAME_SIZE_MAX: Final = 0x7FFFFFFF

@@ -16,7 +16,7 @@ from klamm.proxy.secrets import hide_secrets
 
 if TYPE_CHECKING:
     from klamm.proxy.watcher import WatchedLink
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
 
 SUMMARY, FULL, NONE = "summary", "full", "none"
 _ERRORS_SHOWN_MAX: Final = 8

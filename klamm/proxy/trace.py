@@ -15,7 +15,7 @@ from klamm.proxy.secrets import hide_secrets, may_have_secrets
 
 if TYPE_CHECKING:
     from klamm.proxy.watcher import WatchedLink
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
 
 FORMAT: Final = 1
 OPEN, REQUEST, RESPONSE, CLOSE, NOTE = "open", "request", "answer", "close", "note"

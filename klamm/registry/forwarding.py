@@ -16,7 +16,7 @@ from klamm.server.security.node_secret import VARIABLE
 
 if TYPE_CHECKING:
     from klamm.http.client import HttpClient
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
 
 FORWARDED: Final = "x-forward"
 """The header of forwarded requests, as in Confluent's registry. They are not forwarded again."""

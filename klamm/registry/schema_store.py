@@ -20,8 +20,8 @@ from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition
+    from klamm.runtime.clock import Clock, Timer
     from klamm.runtime.io_thread import IoThread
-    from klamm.runtime.seams import Clock, Timer
 
 log = logging.getLogger(__name__)
 

@@ -33,8 +33,9 @@ if TYPE_CHECKING:
 
     from klamm.kproto.schema import Message
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
+    from klamm.runtime.clock import Timer
+    from klamm.runtime.network import Network
     from klamm.runtime.reply import Reply
-    from klamm.runtime.seams import Network, Timer
     from klamm.server.broker import Broker
     from klamm.server.replication.partition import Partition
 

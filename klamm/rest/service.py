@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from klamm.http.message import Handler, Request, Response
+    from klamm.runtime.network import Network
     from klamm.runtime.reply import Reply
-    from klamm.runtime.seams import Network
     from klamm.server.broker import Broker
 
 

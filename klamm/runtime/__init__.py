@@ -1,4 +1,4 @@
 """Time, waiting and long work on the event loop.
 
-Begin with `seams.py`, which has the clock, and `reply.py`.
+Begin with `clock.py` and `reply.py`.
 """

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.runtime.io_thread import Completion
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Clock, Timer
+    from klamm.runtime.clock import Clock, Timer
 
 STEPS_PER_TURN: Final = 32
 MS_PER_TURN: Final = 10.0

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 if TYPE_CHECKING:
     from klamm.log.machine import Decision
-    from klamm.runtime.seams import Clock, Timer
+    from klamm.runtime.clock import Clock, Timer
 
 _EARLY_MS: Final = 0.5
 """Clocks call a little too early, as event loops round times."""

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
     from klamm.metadata.image.cluster import ClusterImage
     from klamm.metadata.image.topics import TopicImage
     from klamm.metadata.node_metadata import MetadataNode
-    from klamm.runtime.seams import Clock, Entropy
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.entropy import Entropy
     from klamm.runtime.steps import Work
     from klamm.server.broker_lifecycle import BrokerLifecycle
     from klamm.server.config.broker_config import BrokerConfig

@@ -35,8 +35,8 @@ if TYPE_CHECKING:
     from klamm.kproto.request import RequestContext
     from klamm.log.dirs.log_dirs import LogDirs
     from klamm.metadata.node_metadata import MetadataNode
+    from klamm.runtime.entropy import Entropy
     from klamm.runtime.io_thread import IoThread
-    from klamm.runtime.seams import Entropy
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.shares.end_offsets import Partitions
     from klamm.server.shares.state_client import ShareStateClient

@@ -23,7 +23,8 @@ if TYPE_CHECKING:
     from klamm.log.dirs.log_dirs import LogDirs
     from klamm.metadata.image.cluster import Endpoint
     from klamm.metadata.node_metadata import MetadataNode
-    from klamm.runtime.seams import Clock, Entropy, Timer
+    from klamm.runtime.clock import Clock, Timer
+    from klamm.runtime.entropy import Entropy
     from klamm.server.network.controller_channel import ControllerClient
 
 _logger = logging.getLogger(__name__)

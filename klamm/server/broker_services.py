@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition
     from klamm.log.cleaner.child import CleanerChild
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
+    from klamm.runtime.clock import Clock
     from klamm.runtime.io_thread import IoThread
-    from klamm.runtime.seams import Clock
     from klamm.server.broker import Broker
     from klamm.server.network.node_listeners import NodeListeners
     from klamm.server.replication.partition import Partition

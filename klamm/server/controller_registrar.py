@@ -12,7 +12,7 @@ from klamm.kproto.messages.controller_registration import ControllerRegistration
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.metadata.node_metadata import MetadataNode
-    from klamm.runtime.seams import Clock, Timer
+    from klamm.runtime.clock import Clock, Timer
     from klamm.server.network.controller_channel import ControllerClient
 
 _logger = logging.getLogger(__name__)

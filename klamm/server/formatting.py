@@ -11,8 +11,9 @@ from klamm.log.dirs.meta_properties import FILE as META_PROPERTIES
 from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
 from klamm.metadata.scram_arguments import credential_of
 from klamm.metadata.storage_format import FormatOptions, Storage, open_storage
+from klamm.runtime.clock import StoppedClock
+from klamm.runtime.entropy import Entropy, SystemEntropy
 from klamm.runtime.io_thread import InlineIo
-from klamm.runtime.seams import Entropy, StoppedClock, SystemEntropy
 from klamm.server.config.addresses import parse_address
 from klamm.server.config.node_settings import is_standalone
 from klamm.server.config.profiles import CONTROLLER

@@ -19,7 +19,8 @@ from klamm.server.service import Service
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
-    from klamm.runtime.seams import Clock, Network
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.network import Network
     from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.config.listeners import Endpoint

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from klamm.log.dirs.log_dir import LogDir
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
-    from klamm.runtime.seams import Timer
+    from klamm.runtime.clock import Timer
     from klamm.server.broker import Broker
 
 log = logging.getLogger(__name__)

@@ -17,8 +17,10 @@ from klamm.log.disk.disk import RealDisk
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.metadata.node_metadata import MetadataNode
 from klamm.metadata.storage_format import FormatOptions, StorageError, open_storage
+from klamm.runtime.clock import Clock, SystemClock
+from klamm.runtime.entropy import Entropy, SystemEntropy
 from klamm.runtime.io_thread import Completion, NewIo, new_inline_io, new_thread_io
-from klamm.runtime.seams import Clock, Entropy, Network, SystemClock, SystemEntropy, TcpNetwork
+from klamm.runtime.network import Network, TcpNetwork
 from klamm.server.broker_assembly import new_broker
 from klamm.server.broker_services import (
     CleanerService,

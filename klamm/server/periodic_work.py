@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.server.service import Service
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Timer
+    from klamm.runtime.clock import Timer
     from klamm.server.broker import Broker
 
 log = logging.getLogger(__name__)

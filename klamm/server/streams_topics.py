@@ -12,7 +12,7 @@ from klamm.kproto.streams_group_records import TopicInfo
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
     from klamm.server.network.controller_channel import ControllerChannel
 
 log = logging.getLogger(__name__)

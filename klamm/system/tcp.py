@@ -169,7 +169,7 @@ class _Handshake:
 
 
 class TcpListening:
-    """`klamm.runtime.seams.Listening` for bound sockets. `factory` creates a protocol for each connection."""
+    """`klamm.runtime.network.Listening` for bound sockets. `factory` creates a protocol for each connection."""
 
     def __init__(
         self,

@@ -10,7 +10,7 @@ import asyncio
 import socket
 from collections.abc import Callable
 
-from klamm.runtime.seams import Listening, TcpNetwork, TlsContext
+from klamm.runtime.network import Listening, TcpNetwork, TlsContext
 from klamm.system.tcp import TcpListening, cannot_listen
 
 

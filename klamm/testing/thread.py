@@ -206,7 +206,7 @@ class ThreadRunner:
         return self._security.settings(port, node, self._node_secret(), self._config)
 
     def _node_secret(self) -> str:
-        from klamm.runtime.seams import SystemEntropy
+        from klamm.runtime.entropy import SystemEntropy
         from klamm.server.security.node_secret import new_secret
 
         self._secret = self._secret or new_secret(SystemEntropy())
@@ -254,7 +254,7 @@ def _cluster_id(setup: _NodeSetup) -> str:
     """The cluster id in a node's directory, or a new one."""
     from klamm.kproto.uuids import uuid_text
     from klamm.log.dirs import meta_properties
-    from klamm.runtime.seams import SystemEntropy
+    from klamm.runtime.entropy import SystemEntropy
 
     known = meta_properties.read(setup.disk, f"{setup.settings['log.dirs']}/{meta_properties.FILE}")
     return uuid_text(SystemEntropy().uuid()) if known is None else known.cluster_id

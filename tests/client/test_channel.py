@@ -16,7 +16,8 @@ from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsRe
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from klamm.kproto.schema import Message
-from klamm.runtime.seams import SystemClock, TcpNetwork
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
 
 Answering = Callable[[int, int, int, memoryview], bytes | None]
 """(api key, version, correlation id, body) to the frame that answers, None for no answer."""

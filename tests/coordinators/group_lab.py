@@ -25,8 +25,8 @@ from klamm.kproto.records import batches, iter_records, place
 from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import ZERO_UUID
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.reply import Reply
-from klamm.runtime.seams import SeededEntropy
 from klamm.runtime.steps import do_at_once
 from tests.clock import FakeClock
 

@@ -15,7 +15,7 @@ from klamm.coordinators.groups.group_settings import (
     group_settings,
 )
 from klamm.kproto import errors
-from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.entropy import SeededEntropy
 from tests.clock import FakeClock
 from tests.coordinators.group_lab import FakePartition, GroupLab, result
 from tests.server.handlers.group_requests import commit, forget, heartbeat, join, leave, sync

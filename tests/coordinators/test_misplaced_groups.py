@@ -6,7 +6,7 @@ import pytest
 
 from klamm.coordinators.groups.group_coordinator import GroupCoordinator
 from klamm.kproto import errors
-from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.entropy import SeededEntropy
 from tests.clock import FakeClock
 from tests.coordinators.group_lab import SETTINGS, FakePartition, GroupLab
 

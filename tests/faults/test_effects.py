@@ -6,7 +6,7 @@ import pytest
 
 from klamm.faults.effects import Effect, effect_on
 from klamm.faults.rules import parse_rule
-from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.entropy import SeededEntropy
 
 CHUNKS = (b"\x00\x00\x00\x08", b"\x00\x00\x00\x01", b"body")
 

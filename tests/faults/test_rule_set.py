@@ -15,7 +15,7 @@ from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.heartbeat import HeartbeatRequest
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.kproto.schema import Message
-from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.entropy import SeededEntropy
 
 
 class Request(NamedTuple):

@@ -14,8 +14,9 @@ import pytest_asyncio
 from klamm.http.client import HttpClient, NotSentError
 from klamm.http.message import Request, Response
 from klamm.http.server import HttpServer
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
 from klamm.runtime.reply import Reply
-from klamm.runtime.seams import SystemClock, TcpNetwork
 from tests.clock import FakeClock
 
 

@@ -13,8 +13,9 @@ from klamm.http.connection import HttpConnection, Limits
 from klamm.http.message import Request, Response, pipeline
 from klamm.http.server import HttpServer
 from klamm.http.streamed_body import StreamedBody
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
 from klamm.runtime.reply import Reply
-from klamm.runtime.seams import SystemClock, TcpNetwork
 from tests.clock import FakeClock
 
 LIMITS = Limits(header_bytes=2000, body_bytes=1000, all_bodies_bytes=1500, connections=3)

@@ -15,8 +15,8 @@ from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery
 from klamm.log.partition.partition_log import PartitionLog
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import InlineIo, IoThread
-from klamm.runtime.seams import SeededEntropy
 from tests.clock import FakeClock
 from tests.log.data_directory import make_data_directory
 

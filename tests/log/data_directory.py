@@ -21,8 +21,8 @@ from klamm.metadata.raft.voters import Voter, VoterSet
 from klamm.metadata.record_codec import data_batch
 from klamm.metadata.snapshot_file import BOOTSTRAP_FILE, encode_snapshot, file_name
 from klamm.metadata.storage_format import METADATA_PARTITION_DIR
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import InlineIo
-from klamm.runtime.seams import SeededEntropy
 from tests.clock import FakeClock
 
 TIME = 1_700_000_000_000

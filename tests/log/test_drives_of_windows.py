@@ -13,8 +13,8 @@ from klamm.kproto.records import Record, build_batch
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk.disk import RealDisk, RealFile
 from klamm.log.log_config import LogConfig
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import InlineIo
-from klamm.runtime.seams import SeededEntropy
 from tests.clock import FakeClock
 
 

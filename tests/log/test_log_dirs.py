@@ -18,8 +18,9 @@ from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk.disk import Disk, RealDisk
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import retention
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.io_thread import DeferredIo, ThreadIo
-from klamm.runtime.seams import SystemClock, SystemEntropy
 
 ID = b"\x11" * 16
 OTHER = b"\x22" * 16

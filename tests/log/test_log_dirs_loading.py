@@ -18,8 +18,8 @@ from klamm.log.disk.disk import RealDisk
 from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import InlineIo
-from klamm.runtime.seams import SeededEntropy
 from tests.clock import FakeClock
 
 ID = b"\x11" * 16

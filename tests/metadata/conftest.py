@@ -28,9 +28,10 @@ from klamm.metadata.node_metadata import MetadataNode
 from klamm.metadata.node_start import MetadataSettings
 from klamm.metadata.record_codec import decode_record
 from klamm.metadata.storage_format import FormatOptions, open_storage
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import DeferredIo, InlineIo
+from klamm.runtime.network import TcpNetwork
 from klamm.runtime.reply import Reply
-from klamm.runtime.seams import SeededEntropy, TcpNetwork
 from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.network.controller_channel import ControllerChannel
 

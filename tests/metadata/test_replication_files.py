@@ -12,8 +12,8 @@ from klamm.log.partition.validation import RAFT_LEADER
 from klamm.metadata.metadata_log import metadata_log_config
 from klamm.metadata.raft.replica_events import Truncate
 from klamm.metadata.replication import MetadataReplication
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import DeferredIo, InlineIo
-from klamm.runtime.seams import SeededEntropy
 from tests.clock import FakeClock
 
 

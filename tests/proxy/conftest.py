@@ -16,7 +16,9 @@ from klamm.proxy.proxy import Proxy
 from klamm.proxy.show import Printer
 from klamm.proxy.trace import TraceWriter
 from klamm.proxy.watcher import Watchers
-from klamm.runtime.seams import SeededEntropy, SystemClock, TcpNetwork
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.entropy import SeededEntropy
+from klamm.runtime.network import TcpNetwork
 from klamm.testing import Cluster
 
 

@@ -20,7 +20,8 @@ from klamm.kproto.message_summary import TopicNames
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.proxy.proxy import Proxy
 from klamm.proxy.show import Printer
-from klamm.runtime.seams import SystemClock, TcpNetwork, TlsClientNetwork
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork, TlsClientNetwork
 from klamm.testing.wire import WireClient
 from tests.proxy.conftest import Starting
 

@@ -18,7 +18,8 @@ from klamm.proxy.replay import Replay, Result, difference_lines, summary
 from klamm.proxy.show import Printer
 from klamm.proxy.trace import Trace, TraceError, read_trace
 from klamm.proxy.variables import Variables
-from klamm.runtime.seams import SystemClock, TcpNetwork
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 from tests.proxy.conftest import Running

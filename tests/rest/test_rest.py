@@ -24,7 +24,8 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.presets.certificates import certificates
 from klamm.registry.json_text import read_json
-from klamm.runtime.seams import SystemClock, TlsClientNetwork
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TlsClientNetwork
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.network.transaction_channels import TransactionChannels
 from tests.loop_watchdog import LoopWatchdog

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from klamm.runtime import steps
+from klamm.runtime.clock import SystemClock, Timer
 from klamm.runtime.reply import Reply
-from klamm.runtime.seams import SystemClock, Timer
 from klamm.runtime.steps import Pace, Steps, Work, do_at_once, in_parts
 from tests.clock import FakeClock
 

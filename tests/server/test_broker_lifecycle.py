@@ -15,8 +15,8 @@ from klamm.kproto.messages.broker_registration import BrokerRegistrationRequest,
 from klamm.kproto.schema import Message
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.image.image import EMPTY
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.reply import Reply
-from klamm.runtime.seams import SeededEntropy
 from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node

@@ -16,8 +16,9 @@ from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.log_config import LogConfig
 from klamm.metadata.storage_format import StorageError
+from klamm.runtime.clock import StoppedClock
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import InlineIo
-from klamm.runtime.seams import SeededEntropy, StoppedClock
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
 from tests.served_node import ServedNode

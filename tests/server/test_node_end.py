@@ -22,7 +22,8 @@ from klamm.metadata import features
 from klamm.metadata.image.cluster import VersionRange
 from klamm.metadata.storage_format import StorageError
 from klamm.runtime import steps
-from klamm.runtime.seams import Listening, SystemClock, TcpNetwork, Timer
+from klamm.runtime.clock import SystemClock, Timer
+from klamm.runtime.network import Listening, TcpNetwork
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.formatting import format_directories
 from klamm.server.node import Node

@@ -23,8 +23,8 @@ from klamm.log.log_config import LogConfig
 from klamm.log.partition import partition_log, validation
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.log.producers.producer_entry import NO_TXN
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import Completion, Done, InlineIo, IoThread, Work
-from klamm.runtime.seams import SeededEntropy
 from tests.clock import FakeClock
 from tests.sim.log_ledger import Ledger
 

@@ -25,7 +25,7 @@ from tests.sim.sim_loop import SimClock
 from tests.sim.transactions import main
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Network
+    from klamm.runtime.network import Network
     from klamm.server.broker import Broker
     from klamm.server.service import Service
 

@@ -12,7 +12,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.schema import Message
-from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.entropy import SeededEntropy
 from tests.sim.sim_history import History, Key
 from tests.sim.sim_loop import Owner, SimClock
 

@@ -17,8 +17,8 @@ from klamm.log.disk.disk_faults import Operation
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
 from klamm.metadata.storage_format import StorageError
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import IoThread
-from klamm.runtime.seams import SeededEntropy
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.profiles import TEST
 from klamm.server.formatting import format_directories
@@ -28,7 +28,7 @@ from tests.sim.sim_loop import START_MS, Owner, SimClock, SimLoop
 from tests.sim.sim_network import SimNetwork
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Network
+    from klamm.runtime.network import Network
     from klamm.server.broker import Broker
     from klamm.server.service import Service
 

@@ -17,7 +17,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from klamm.kproto.errors import KafkaError
-from klamm.runtime.seams import Timer
+from klamm.runtime.clock import Timer
 
 
 class Stuck(Exception):
@@ -214,7 +214,7 @@ def _is_alive(handle: _TimerHandle) -> bool:
 
 
 class SimClock:
-    """`klamm.runtime.seams.Clock` of one node: its own wall time, its own speed, and timers that are a little late."""
+    """`klamm.runtime.clock.Clock` of one node: its own wall time, its own speed, and timers that are a little late."""
 
     def __init__(self, loop: SimLoop, *, skew_ms: float = 0.0, speed: float = 1.0, late_ms: float = 0.2) -> None:
         self._loop = loop

@@ -347,7 +347,7 @@ class _Listening:
 
 
 class HostNetwork:
-    """`klamm.runtime.seams.Network` for the process on one host."""
+    """`klamm.runtime.network.Network` for the process on one host."""
 
     def __init__(self, network: SimNetwork, host: Host) -> None:
         self._network, self._host = network, host

@@ -14,7 +14,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
-from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.entropy import SeededEntropy
 from tests.sim.sim_client import Client, NotNow
 from tests.sim.sim_history import Key, Ledger
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from klamm.kproto.records import Record, build_batch
-from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.entropy import SeededEntropy
 from klamm.server.formatting import format_directories
 from tests.sim import nodes, sim_admin
 from tests.sim.sim_client import Client

@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from klamm.runtime.seams import TcpNetwork
+from klamm.runtime.network import TcpNetwork
 from klamm.system import tcp
 
 

@@ -18,7 +18,7 @@ from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopic
 from klamm.presets.preset import USER, USERS, Preset, parse_kinds, preset
 from klamm.presets.snippets import librdkafka, properties
 from klamm.presets.users import scram_credentials
-from klamm.runtime.seams import SystemEntropy
+from klamm.runtime.entropy import SystemEntropy
 
 TOPICS = 14
 

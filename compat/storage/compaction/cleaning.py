@@ -20,8 +20,9 @@ from klamm.log.dirs import checkpoint
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk.disk import RealDisk
 from klamm.log.log_config import LogConfig
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.io_thread import ThreadIo
-from klamm.runtime.seams import SystemClock, SystemEntropy
 
 _TIMEOUT_S = 120.0
 _KEY = (TOPIC, 0)

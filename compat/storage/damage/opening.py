@@ -20,8 +20,9 @@ from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.log.partition.partition_metadata import InconsistentTopicId
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.io_thread import InlineIo
-from klamm.runtime.seams import SystemClock, SystemEntropy
 
 
 class Opened(NamedTuple):

@@ -26,9 +26,11 @@ from klamm.metadata.node_metadata import MetadataNode
 from klamm.metadata.node_start import MetadataSettings
 from klamm.metadata.raft.voters import VoterEndpoint
 from klamm.metadata.storage_format import FormatOptions, open_storage
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.io_thread import ThreadIo
+from klamm.runtime.network import TcpNetwork
 from klamm.runtime.reply import Reply
-from klamm.runtime.seams import SystemClock, SystemEntropy, TcpNetwork
 from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.config_rules import ServerConfigRules

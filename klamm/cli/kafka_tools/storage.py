@@ -53,7 +53,7 @@ def run(name: str, arguments: Sequence[str]) -> int:
     args = _parser(name).parse_args(arguments)
     if args.command == "random-uuid":
         from klamm.kproto.uuids import uuid_text
-        from klamm.runtime.seams import SystemEntropy
+        from klamm.runtime.entropy import SystemEntropy
 
         print(uuid_text(SystemEntropy().uuid()))
         return 0
@@ -77,7 +77,7 @@ def _format(args: argparse.Namespace) -> int:
     from klamm.cli.start import load_config
     from klamm.metadata.features import METADATA_VERSION, METADATA_VERSION_LATEST, level_name, metadata_version_of
     from klamm.metadata.scram_arguments import parse_credential
-    from klamm.runtime.seams import SystemEntropy
+    from klamm.runtime.entropy import SystemEntropy
 
     config = load_config(args, os.environ)
     if config.quorum_voters and (args.standalone or args.initial_controllers):

@@ -62,8 +62,9 @@ from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
 from klamm.metadata.features import GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
+from klamm.runtime.clock import Clock
+from klamm.runtime.entropy import Entropy
 from klamm.runtime.reply import Reply, gather, mapped
-from klamm.runtime.seams import Clock, Entropy
 from klamm.runtime.steps import Steps, Work, do_at_once, in_parts, waited
 
 R = TypeVar("R")

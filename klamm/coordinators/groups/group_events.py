@@ -8,7 +8,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
 
 KEPT: Final = 2000
 HOLDERS_MAX: Final = 100

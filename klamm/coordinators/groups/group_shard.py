@@ -58,7 +58,8 @@ from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import ZERO_UUID, Message
 from klamm.kproto.share_group_records import ShareGroupMetadataKey
 from klamm.log.machine import Decision
-from klamm.runtime.seams import Clock, Entropy
+from klamm.runtime.clock import Clock
+from klamm.runtime.entropy import Entropy
 from klamm.runtime.steps import in_parts
 
 if TYPE_CHECKING:

@@ -31,7 +31,7 @@ from klamm.kproto.records import (
 )
 from klamm.kproto.schema import RecordBytes
 from klamm.log.machine import BatchTooLargeError
-from klamm.runtime.seams import Clock
+from klamm.runtime.clock import Clock
 
 
 class CoordinatorPartition(Protocol):

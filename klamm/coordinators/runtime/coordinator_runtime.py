@@ -22,9 +22,9 @@ from klamm.coordinators.runtime.shard import Shard, ShardSettings
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.log.machine import Decision, Driver
+from klamm.runtime.clock import Clock, Timer
 from klamm.runtime.in_turns import InTurns
 from klamm.runtime.reply import Reply
-from klamm.runtime.seams import Clock, Timer
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataDelta, MetadataImage

@@ -19,8 +19,8 @@ from klamm.coordinators.shares.state_batches import StateBatch
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.log.machine import Decision
+from klamm.runtime.clock import Clock, Timer
 from klamm.runtime.reply import Reply
-from klamm.runtime.seams import Clock, Timer
 
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from klamm.coordinators.runtime.shard import Command
     from klamm.coordinators.shares.share_settings import ShareSettings
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
 
 _NO_OFFSET: Final = -1
 _UNKNOWN: Final = -1

@@ -15,8 +15,8 @@ from klamm.coordinators.transactions.transaction import State, TopicPartition, T
 from klamm.kproto import errors
 from klamm.kproto.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from klamm.kproto.schema import Message
+from klamm.runtime.clock import Clock
 from klamm.runtime.reply import Reply
-from klamm.runtime.seams import Clock
 
 log = logging.getLogger(__name__)
 

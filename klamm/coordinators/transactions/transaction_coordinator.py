@@ -35,9 +35,9 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.list_transactions import ListTransactionsRequest, ListTransactionsResponse
 from klamm.metadata.features import TRANSACTION_VERSION
+from klamm.runtime.clock import Clock, Timer
 from klamm.runtime.in_turns import InTurns
 from klamm.runtime.reply import Reply, mapped
-from klamm.runtime.seams import Clock, Timer
 from klamm.runtime.steps import Work, in_parts
 
 if TYPE_CHECKING:

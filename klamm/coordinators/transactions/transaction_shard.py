@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition
     from klamm.coordinators.runtime.shard import Command
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
 
 log = logging.getLogger(__name__)
 

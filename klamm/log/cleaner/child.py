@@ -23,7 +23,7 @@ from klamm.log.cleaner.plan import CleanerSettings, CleaningPlan
 from klamm.log.cleaner.throttle import Throttle
 from klamm.log.disk.disk import RealDisk
 from klamm.log.partition.swap import remove_cleaned
-from klamm.runtime.seams import StoppedClock
+from klamm.runtime.clock import StoppedClock
 
 _POLL_S: Final = 0.05
 _ROOT: Final = str(PurePath(__file__).parent.parent.parent)

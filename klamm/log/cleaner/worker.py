@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from klamm.log.dirs.checkpoint import TopicPartition
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.log.segment.segment import LogSegment
+    from klamm.runtime.clock import Timer
     from klamm.runtime.io_thread import IoThread
-    from klamm.runtime.seams import Timer
 
 
 class CleaningAborted(Exception):

@@ -12,7 +12,7 @@ from klamm.log.dirs.log_dir import LogDir, LogDirError
 from klamm.log.dirs.meta_properties import InvalidMetaProperties, MetaProperties, MissingIdentity
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Entropy
+    from klamm.runtime.entropy import Entropy
 
 
 def open_all(directories: Sequence[LogDir]) -> list[LogDir]:

@@ -9,7 +9,7 @@ from klamm.log.dirs.log_dir import LogDir, LogDirError
 from klamm.log.dirs.meta_properties import MetaProperties
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Entropy
+    from klamm.runtime.entropy import Entropy
 
 
 class Directories:

@@ -15,7 +15,7 @@ from klamm.log.partition.partition_metadata import InconsistentTopicId
 if TYPE_CHECKING:
     from klamm.log.dirs.log_dir import LogDir
     from klamm.log.disk.disk import Disk
-    from klamm.runtime.seams import Entropy
+    from klamm.runtime.entropy import Entropy
 
 _logger = logging.getLogger(__name__)
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from klamm.log.dirs.survey import AssignedDirectory, DirectoryPlan
     from klamm.log.log_config import LogConfig
     from klamm.log.partition.partition_log import PartitionLog
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
 
 _logger = logging.getLogger(__name__)
 

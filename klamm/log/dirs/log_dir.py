@@ -24,8 +24,9 @@ if TYPE_CHECKING:
     from klamm.log.dirs.meta_properties import MetaProperties
     from klamm.log.disk.disk import Disk, Lock
     from klamm.log.partition.partition_log import PartitionLog
+    from klamm.runtime.clock import Clock, Timer
+    from klamm.runtime.entropy import Entropy
     from klamm.runtime.io_thread import IoThread
-    from klamm.runtime.seams import Clock, Entropy, Timer
 
 _logger = logging.getLogger(__name__)
 

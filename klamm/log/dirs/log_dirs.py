@@ -36,8 +36,9 @@ if TYPE_CHECKING:
     from klamm.log.dirs.compaction import Cleaner
     from klamm.log.disk.disk import Disk
     from klamm.log.partition.partition_log import PartitionLog
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.entropy import Entropy
     from klamm.runtime.io_thread import IoThread
-    from klamm.runtime.seams import Clock, Entropy
 
 _logger = logging.getLogger(__name__)
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from klamm.log.dirs.checkpoint import TopicPartition
     from klamm.log.dirs.compaction import Cleaner
     from klamm.log.partition.partition_log import PartitionLog
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
 
 _logger = logging.getLogger(__name__)
 

@@ -16,7 +16,7 @@ from klamm.log.disk.buffers import Buffer
 from klamm.log.disk.disk import File, Lock, LockedError
 from klamm.log.disk.disk_faults import DiskFaults, Operation, os_error
 from klamm.log.disk.unsynced import DirectoryNode, FileNode, Names, Node
-from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.entropy import SeededEntropy
 
 _SPACE: Final = 1 << 40
 

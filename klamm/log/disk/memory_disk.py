@@ -12,7 +12,7 @@ from posixpath import dirname
 
 from klamm.log.disk.buffers import Buffer
 from klamm.log.disk.disk import File, Lock, LockedError
-from klamm.runtime.seams import Clock, StoppedClock
+from klamm.runtime.clock import Clock, StoppedClock
 
 _SPACE = 1 << 40
 

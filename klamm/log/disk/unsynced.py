@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from typing import TypeAlias
 
 from klamm.log.disk.buffers import Buffer
-from klamm.runtime.seams import Entropy
+from klamm.runtime.entropy import Entropy
 
 Change: TypeAlias = tuple[int, bytes | None]
 """A write (position, bytes), or a change of the size (size, None)."""

@@ -15,7 +15,7 @@ from klamm.log.machine import Decision
 from klamm.metadata.features import is_acl_address_range_supported
 from klamm.metadata.image.acls import ALLOW, ANY, DENY, LITERAL, MATCH, PREFIXED, AclFilter
 from klamm.metadata.image.image import MetadataImage
-from klamm.runtime.seams import Entropy
+from klamm.runtime.entropy import Entropy
 from klamm.runtime.steps import Pace, Work
 
 CLUSTER_TYPE: Final = 4

@@ -19,7 +19,7 @@ from klamm.runtime.steps import Steps, Work, in_parts
 from klamm.runtime.timers import SetTimer, bound
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
 
 R = TypeVar("R")
 Command = Callable[[], Decision[R, Message] | Work[Decision[R, Message]]]

@@ -28,7 +28,7 @@ from klamm.metadata.controller.producer_ids import ProducerIdControl
 from klamm.metadata.controller.scram import ScramControl
 from klamm.metadata.controller.topics import TopicControl, TopicDefaults
 from klamm.metadata.image.image import MetadataDelta, MetadataImage
-from klamm.runtime.seams import Entropy
+from klamm.runtime.entropy import Entropy
 
 
 class ControllerSettings(NamedTuple):

@@ -17,7 +17,7 @@ from klamm.kproto.uuids import uuid_text
 from klamm.log.machine import Decision
 from klamm.metadata.features import is_delegation_token_supported
 from klamm.metadata.image.image import MetadataImage
-from klamm.runtime.seams import Entropy
+from klamm.runtime.entropy import Entropy
 
 _TIME_MAX: Final = (1 << 63) - 1
 

@@ -30,7 +30,7 @@ from klamm.metadata.controller.topic_names import (
 )
 from klamm.metadata.image.image import BROKER_RESOURCE, TOPIC_RESOURCE, MetadataImage
 from klamm.metadata.image.partition import RECOVERED, PartitionRegistration
-from klamm.runtime.seams import Entropy
+from klamm.runtime.entropy import Entropy
 from klamm.runtime.steps import Work, in_parts
 
 PARTITIONS_PER_REQUEST_MAX = 10_000

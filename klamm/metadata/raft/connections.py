@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from klamm.runtime.seams import Entropy
+    from klamm.runtime.entropy import Entropy
 
 
 class Node(NamedTuple):

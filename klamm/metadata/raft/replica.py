@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from klamm.metadata.raft.connections import Connections
     from klamm.metadata.raft.messages import LeaderHint
     from klamm.metadata.raft.replica_events import Effect
-    from klamm.runtime.seams import Entropy
+    from klamm.runtime.entropy import Entropy
 
 
 class RaftReplica:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.fetch import FetchRequest
-from klamm.runtime.seams import Entropy
+from klamm.runtime.entropy import Entropy
 from klamm.runtime.steps import Work, in_parts
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
     from klamm.log.segment.segment import LogSegment
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
     from klamm.server.fetching.fetch_sessions import Want
     from klamm.server.replication.replica import Replica
 

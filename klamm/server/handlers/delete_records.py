@@ -17,7 +17,7 @@ from klamm.server.topic_listing import INTERNAL_TOPICS
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
 
 Topic = DeleteRecordsResponse.DeleteRecordsTopicResult
 Result = Topic.DeleteRecordsPartitionResult

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.metadata.image.cluster import Endpoint
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
 
 
 class BrokerChannels:

@@ -24,7 +24,7 @@ from klamm.server.network.memory import READ_BYTES, RequestMemory
 from klamm.system.stream import Stream
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
     from klamm.server.network.responses import Encoded
     from klamm.server.network.routes import KnownHeader
 

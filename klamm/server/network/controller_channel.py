@@ -18,7 +18,7 @@ from klamm.runtime.reply import Reply
 if TYPE_CHECKING:
     from klamm.metadata.node_metadata import MetadataNode
     from klamm.metadata.raft.voters import VoterEndpoint
-    from klamm.runtime.seams import Timer
+    from klamm.runtime.clock import Timer
 
 _RETRY_MS: Final = 50.0
 _RETRIED: Final = frozenset(

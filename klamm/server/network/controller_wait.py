@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Timer
+    from klamm.runtime.clock import Timer
     from klamm.server.network.controller_channel import ControllerChannel
 
 R = TypeVar("R")

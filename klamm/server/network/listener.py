@@ -8,8 +8,9 @@ from typing import Final, NamedTuple, Protocol
 
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.frame import SCRATCH_BYTES, SpareBuffers
+from klamm.runtime.clock import Clock, Timer
+from klamm.runtime.network import Listening, Network, TlsContext
 from klamm.runtime.reply import Reply
-from klamm.runtime.seams import Clock, Listening, Network, Timer, TlsContext
 from klamm.runtime.steps import MS_PER_TURN
 from klamm.server.network.connection import Connection
 from klamm.server.network.memory import RequestMemory

@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Protocol
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Clock, Timer
+    from klamm.runtime.clock import Clock, Timer
 
 SILENCE_MS: Final = 50
 """The longest silence of a favoured client while others wait."""

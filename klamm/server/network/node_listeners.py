@@ -30,7 +30,7 @@ from klamm.system.tcp import machine_name
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataImage
-    from klamm.runtime.seams import Network
+    from klamm.runtime.network import Network
     from klamm.server.broker import Broker
     from klamm.server.config.layers import Layers
     from klamm.server.network.connection import Connection

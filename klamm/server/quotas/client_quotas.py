@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.metadata.image.image import QuotaEntity
     from klamm.metadata.image.topics import TopicsImage
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
     from klamm.server.quotas.throttle import Usage
 
 PRODUCER: Final = "producer_byte_rate"

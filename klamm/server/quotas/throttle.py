@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
     from klamm.metadata.image.topics import TopicsImage
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
     from klamm.server.quotas.quota import Quota
 
 R = TypeVar("R")

@@ -15,7 +15,7 @@ from klamm.kproto.messages.alter_partition import AlterPartitionRequest, AlterPa
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
-    from klamm.runtime.seams import Clock, Timer
+    from klamm.runtime.clock import Clock, Timer
     from klamm.server.network.controller_channel import ControllerClient
     from klamm.server.replication.isr import IsrChange
     from klamm.server.replication.partition import Partition

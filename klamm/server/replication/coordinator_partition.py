@@ -9,7 +9,7 @@ from klamm.kproto.schema import RecordBytes
 from klamm.log.partition import validation
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
     from klamm.server.replication.partition import Partition
 
 

@@ -20,7 +20,7 @@ from klamm.kproto.messages.assign_replicas_to_dirs import (
 from klamm.kproto.uuids import uuid_text
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Clock, Timer
+    from klamm.runtime.clock import Clock, Timer
     from klamm.server.broker_lifecycle import BrokerLifecycle
     from klamm.server.network.controller_channel import ControllerClient
 

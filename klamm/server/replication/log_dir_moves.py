@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from klamm.log.dirs.log_dir import LogDir
     from klamm.log.dirs.log_dirs import LogDirs
     from klamm.log.partition.partition_log import PartitionLog
-    from klamm.runtime.seams import Clock, Timer
+    from klamm.runtime.clock import Clock, Timer
     from klamm.server.quotas.replication_quota import ReplicationQuota
 
 log = logging.getLogger(__name__)

@@ -18,8 +18,8 @@ from klamm.server.replication.transaction_verification import NotVerified
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.log.partition.leader_append import Appended
+    from klamm.runtime.clock import Clock, Timer
     from klamm.runtime.io_thread import Completion
-    from klamm.runtime.seams import Clock, Timer
     from klamm.server.replication.partition import Partition
 
 Result = ProduceResponse.TopicProduceResponse.PartitionProduceResponse

@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from klamm.kproto.schema import Message
+    from klamm.runtime.clock import Timer
     from klamm.runtime.io_thread import Completion
-    from klamm.runtime.seams import Timer
     from klamm.server.network.broker_channels import BrokerChannels
     from klamm.server.quotas.replication_quota import ReplicationQuota
     from klamm.server.replication.followed_partition import FollowedPartition

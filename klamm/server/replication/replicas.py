@@ -29,8 +29,8 @@ if TYPE_CHECKING:
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.metadata.image.partition import PartitionRegistration
+    from klamm.runtime.clock import Timer
     from klamm.runtime.io_thread import Completion
-    from klamm.runtime.seams import Timer
     from klamm.server.config.settings import Settings
     from klamm.server.quotas.replication_quota import ReplicationQuota
     from klamm.server.replication.partition import Partition

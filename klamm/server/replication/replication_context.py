@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from klamm.client.channel import Channels
     from klamm.metadata.image.cluster import Endpoint
     from klamm.metadata.image.image import MetadataImage
-    from klamm.runtime.seams import Clock, Timer
+    from klamm.runtime.clock import Clock, Timer
     from klamm.server.config.settings import Settings
     from klamm.server.network.controller_channel import ControllerClient
     from klamm.server.replication.followed_partition import FollowedPartition

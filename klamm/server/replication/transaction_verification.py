@@ -17,7 +17,7 @@ from klamm.server.replication.transaction_partitions import Operation
 
 if TYPE_CHECKING:
     from klamm.log.partition.leader_append import Appended
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
     from klamm.server.config.settings import Settings
     from klamm.server.replication.batch_checks import BatchChecks
     from klamm.server.replication.partition import Partition

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from klamm.http.streamed_body import StreamedBody
     from klamm.kproto.metadata_records import UserScramCredentialRecord
     from klamm.runtime.io_thread import IoThread
-    from klamm.runtime.seams import TlsContext
+    from klamm.runtime.network import TlsContext
     from klamm.server.broker import Broker
     from klamm.server.http_services import HttpService
     from klamm.server.security.sasl.exchange import Mechanism

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
     from klamm.client.sasl_login import SaslLogin
-    from klamm.runtime.seams import Entropy
+    from klamm.runtime.entropy import Entropy
     from klamm.server.config.broker_config import BrokerConfig
 
 VARIABLE: Final = "KLAMM_NODE_SECRET"

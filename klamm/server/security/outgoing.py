@@ -6,7 +6,7 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from klamm.client.channel import Channels
-from klamm.runtime.seams import TcpNetwork
+from klamm.runtime.network import TcpNetwork
 from klamm.server.config.listener_settings import JAAS_CONFIG, LOGIN_HANDLER, OAUTHBEARER
 from klamm.server.config.node_settings import is_standalone
 from klamm.server.config.values import ConfigError
@@ -16,7 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from klamm.client.sasl_login import Login
-    from klamm.runtime.seams import Clock, Network
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.network import Network
     from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.config.listener_settings import ListenerSettings

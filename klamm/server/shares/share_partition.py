@@ -22,7 +22,7 @@ from klamm.server.shares.share_group_settings import ShareGroupSettings, reset_d
 from klamm.server.shares.share_records import ShareRecords, readable_bytes
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Clock, Timer
+    from klamm.runtime.clock import Clock, Timer
     from klamm.server.replication.partition import Partition
 
 log = logging.getLogger(__name__)

@@ -22,7 +22,7 @@ from klamm.runtime.reply import Reply, gather
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.metadata.image.image import MetadataImage
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
     from klamm.server.network.broker_channels import BrokerChannel
     from klamm.server.network.transaction_channels import LocalChannel, TransactionChannels
 

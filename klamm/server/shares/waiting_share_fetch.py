@@ -14,7 +14,7 @@ from klamm.server.shares.share_partition import Fetched, Portion, SharePartition
 from klamm.server.shares.share_sessions import ShareSession, TopicPartition
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Clock, Timer
+    from klamm.runtime.clock import Clock, Timer
     from klamm.server.shares.share_partitions import SharePartitions
 
 

@@ -24,8 +24,9 @@ from klamm.log.cleaner.plan import CleanerSettings, CleaningPlan, PlannedSegment
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk.disk import RealDisk
 from klamm.log.log_config import LogConfig
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.io_thread import InlineIo, ThreadIo
-from klamm.runtime.seams import SystemClock, SystemEntropy
 
 CONFIG = {"cleanup.policy": "compact", "internal.segment.bytes": 4000, "min.cleanable.dirty.ratio": 0.1}
 

@@ -8,7 +8,7 @@ from klamm.kproto.messages.create_acls import CreateAclsRequest
 from klamm.kproto.messages.delete_acls import DeleteAclsRequest
 from klamm.metadata.controller.acls import AclControl
 from klamm.metadata.image.image import EMPTY, MetadataDelta
-from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.steps import do_at_once
 from tests.server.handlers.test_acls import FILTER, RULE
 

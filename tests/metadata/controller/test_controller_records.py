@@ -28,7 +28,7 @@ from klamm.metadata.controller.requests import DECISIONS
 from klamm.metadata.controller.topics import TopicDefaults
 from klamm.metadata.image.image import EMPTY
 from klamm.metadata.record_codec import TYPES, record_version
-from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.steps import do_at_once
 from klamm.runtime.timers import CancelTimer, SetTimer
 

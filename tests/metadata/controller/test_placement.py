@@ -13,7 +13,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.metadata.controller import placement
 from klamm.metadata.controller.placement import UsableBroker
-from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.entropy import SeededEntropy
 
 PLACEMENTS = Path(__file__).parents[2] / "data" / "controller_records" / "placements.json"
 

@@ -29,7 +29,7 @@ from klamm.metadata.controller.controller import Controller, ControllerSettings
 from klamm.metadata.controller.topics import TopicDefaults
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.metadata.record_codec import TYPES, record_version
-from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.steps import do_at_once
 
 LOG = Path(__file__).parents[2] / "data" / "controller_records" / "nodes.json"

@@ -19,7 +19,7 @@ from klamm.metadata.controller.controller import Controller, ControllerSettings
 from klamm.metadata.controller.requests import DECISIONS
 from klamm.metadata.controller.topics import TopicDefaults
 from klamm.metadata.image.image import EMPTY, MetadataDelta
-from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.entropy import SeededEntropy
 
 TOPICS = 320
 ALTERED, LISTED = AlterPartitionRequest.TopicData, ListPartitionReassignmentsRequest.ListPartitionReassignmentsTopics

@@ -14,7 +14,7 @@ from klamm.kproto.uuids import UNASSIGNED_DIR
 from klamm.metadata.controller.configs import ConfigControl
 from klamm.metadata.controller.topics import TopicControl, TopicDefaults
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
-from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.steps import do_at_once
 
 Topic = CreateTopicsRequest.CreatableTopic

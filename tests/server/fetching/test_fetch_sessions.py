@@ -7,7 +7,7 @@ import pytest
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.fetch import FetchRequest
-from klamm.runtime.seams import SeededEntropy
+from klamm.runtime.entropy import SeededEntropy
 from klamm.server.fetching.fetch_sessions import FetchSessions
 
 Topic = FetchRequest.FetchTopic

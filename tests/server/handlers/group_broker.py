@@ -18,8 +18,8 @@ from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import uuid_text
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.reply import Reply
-from klamm.runtime.seams import SeededEntropy
 from klamm.runtime.steps import Steps, Work
 from klamm.server.broker import Broker
 from klamm.server.network.routes import find_route

@@ -20,7 +20,7 @@ from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.schema import Message
 from klamm.log.disk.memory_disk import MemoryDisk
-from klamm.runtime.seams import SystemClock
+from klamm.runtime.clock import SystemClock
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
 from klamm.testing.wire import WireClient

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from klamm.log.disk.memory_disk import MemoryDisk
-from klamm.runtime.seams import Listening, TcpNetwork
+from klamm.runtime.network import Listening, TcpNetwork
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
 

@@ -13,7 +13,8 @@ from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsRe
 from klamm.kproto.metadata_records import RegisterBrokerRecord
 from klamm.metadata.image.cluster import Endpoint
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
-from klamm.runtime.seams import SystemClock, TcpNetwork
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
 from klamm.server.network.broker_channels import BrokerChannels, RestartedBrokers
 from klamm.testing import Cluster
 

@@ -15,8 +15,9 @@ from compat.harness.waiting import eventually
 from klamm.kproto import apis
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.frame import SCRATCH_BYTES
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import Listening, TcpNetwork
 from klamm.runtime.reply import Reply
-from klamm.runtime.seams import Listening, SystemClock, TcpNetwork
 from klamm.server.network.connection import MAX_IN_FLIGHT, MAX_IN_FLIGHT_BYTES, Connection
 from klamm.server.network.listener import Limits, Listener
 from klamm.server.network.memory import RequestMemory

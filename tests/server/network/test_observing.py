@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from klamm.runtime.seams import TcpNetwork
+from klamm.runtime.network import TcpNetwork
 from klamm.server.network.listener import Limits, Listener, Serve
 from klamm.server.network.memory import RequestMemory
 from tests.clock import FakeClock

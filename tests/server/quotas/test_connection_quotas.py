@@ -10,7 +10,8 @@ from weakref import WeakSet
 import pytest
 
 from compat.harness.waiting import eventually
-from klamm.runtime.seams import SystemClock, TcpNetwork
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
 from klamm.server.network.connection import Connection
 from klamm.server.network.listener import Limits as ListenerLimits
 from klamm.server.network.listener import Listener

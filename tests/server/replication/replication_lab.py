@@ -26,9 +26,11 @@ from klamm.log.partition.partition_log import PartitionLog
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.metadata.image.partition import PartitionRegistration
 from klamm.runtime import in_turns
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import InlineIo, IoThread
+from klamm.runtime.network import TcpNetwork
 from klamm.runtime.reply import Reply
-from klamm.runtime.seams import SeededEntropy, SystemClock, TcpNetwork
 from klamm.server.broker import Broker
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.settings import Settings

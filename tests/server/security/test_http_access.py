@@ -18,8 +18,9 @@ from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCre
 from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from klamm.metadata.scram_keys import salted_password
 from klamm.presets.certificates import certificates
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TlsClientNetwork
 from klamm.runtime.reply import Reply
-from klamm.runtime.seams import SystemClock, TlsClientNetwork
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.values import ConfigError

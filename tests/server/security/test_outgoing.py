@@ -18,7 +18,7 @@ from klamm.client.channel import Channel
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_delegation_token import CreateDelegationTokenRequest
 from klamm.log.disk.memory_disk import MemoryDisk
-from klamm.runtime.seams import TcpNetwork
+from klamm.runtime.network import TcpNetwork
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.values import ConfigError
 from klamm.server.node import Node

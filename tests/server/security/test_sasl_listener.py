@@ -26,7 +26,8 @@ from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest, SaslHands
 from klamm.kproto.schema import Message
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.scram_keys import salted_password
-from klamm.runtime.seams import SystemClock, TcpNetwork
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.values import ConfigError
 from klamm.server.node import Node

@@ -17,7 +17,8 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_delegation_token import CreateDelegationTokenRequest
 from klamm.presets.certificates import STORE_PASSWORD, Files, certificates
-from klamm.runtime.seams import SystemClock, TcpNetwork, TlsClientNetwork
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork, TlsClientNetwork
 from klamm.server.config.values import ConfigError
 from klamm.server.node import Node
 from klamm.server.security.outgoing import channels_to_brokers

@@ -15,7 +15,8 @@ from klamm.kproto.messages.delete_groups import DeleteGroupsRequest
 from klamm.kproto.messages.delete_topics import DeleteTopicsRequest
 from klamm.proxy.replay import Replay
 from klamm.proxy.trace import Trace, read_trace
-from klamm.runtime.seams import SystemClock, TcpNetwork
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
 
 
 def _say(run: Run, path: Path) -> None:

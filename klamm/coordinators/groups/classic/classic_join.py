@@ -30,8 +30,8 @@ from klamm.kproto import errors
 from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
+from klamm.runtime.entropy import Entropy
 from klamm.runtime.reply import Reply
-from klamm.runtime.seams import Entropy
 
 JoinAnswer = JoinGroupResponse | Reply[JoinGroupResponse]
 JoinDecision = Decision[JoinGroupResponse, Entry]

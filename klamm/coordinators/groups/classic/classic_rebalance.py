@@ -26,7 +26,7 @@ from klamm.coordinators.runtime.changes import Changes
 from klamm.kproto import errors
 from klamm.kproto.messages.join_group import JoinGroupResponse
 from klamm.log.machine import Decision
-from klamm.runtime.seams import Clock
+from klamm.runtime.clock import Clock
 from klamm.runtime.timers import KeyedCommand
 
 log = logging.getLogger(__name__)

@@ -41,7 +41,8 @@ from klamm.kproto.messages.consumer_group_heartbeat import (
 from klamm.kproto.request import RequestContext
 from klamm.kproto.uuids import uuid_text
 from klamm.log.machine import Decision
-from klamm.runtime.seams import Clock, Entropy
+from klamm.runtime.clock import Clock
+from klamm.runtime.entropy import Entropy
 
 log = logging.getLogger(__name__)
 

@@ -23,7 +23,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
-from klamm.runtime.seams import Clock
+from klamm.runtime.clock import Clock
 from klamm.runtime.steps import MS_PER_TURN, Work
 
 log = logging.getLogger(__name__)

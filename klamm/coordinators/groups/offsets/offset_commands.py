@@ -21,7 +21,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from klamm.kproto.messages.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
 from klamm.log.machine import Decision
-from klamm.runtime.seams import Clock
+from klamm.runtime.clock import Clock
 
 CommitDecision = Decision[OffsetCommitResponse, Entry]
 DeleteTopic = OffsetDeleteResponse.OffsetDeleteResponseTopic

@@ -34,7 +34,7 @@ from klamm.kproto.messages.share_group_heartbeat import (
 )
 from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
-from klamm.runtime.seams import Clock
+from klamm.runtime.clock import Clock
 
 log = logging.getLogger(__name__)
 

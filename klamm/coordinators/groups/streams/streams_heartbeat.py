@@ -48,7 +48,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
 from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
-from klamm.runtime.seams import Clock
+from klamm.runtime.clock import Clock
 
 log = logging.getLogger(__name__)
 

@@ -15,7 +15,8 @@ if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
     from klamm.log.tools.verify.directory_check import DirectoryChecked
     from klamm.log.tools.verify.partition_check import PartitionChecked
-    from klamm.runtime.seams import Clock, Entropy
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.entropy import Entropy
 
 Planner = Callable[[str, "PartitionChecked"], PartitionPlan | None]
 """Returns the plan for (path of the partition directory, result of its check); None leaves the partition unchanged."""

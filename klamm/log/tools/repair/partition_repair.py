@@ -34,7 +34,8 @@ if TYPE_CHECKING:
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.log.tools.verify.findings import Damage, WrongEpoch
     from klamm.log.tools.verify.partition_check import PartitionChecked
-    from klamm.runtime.seams import Clock, Entropy
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.entropy import Entropy
 
 _NEVER_MS: Final = 1 << 62
 _REPAIRED_SUFFIX: Final = ".repaired.tmp"

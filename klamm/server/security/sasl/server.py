@@ -19,7 +19,7 @@ from klamm.server.security.sasl.exchange import AuthenticationError
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
-    from klamm.runtime.seams import Clock, Timer
+    from klamm.runtime.clock import Clock, Timer
     from klamm.server.network.connection import Connection
     from klamm.server.network.listener import Serve, Server
     from klamm.server.network.responses import Encoded

@@ -14,7 +14,7 @@ from urllib.parse import quote_plus, urlencode
 from klamm.client.sasl_login import choose, send
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.runtime.seams import StoppedClock
+from klamm.runtime.clock import StoppedClock
 from klamm.server.config.values import ConfigError
 from klamm.server.security.sasl.issuer import Issuer
 from klamm.server.security.sasl.oauthbearer import InvalidTokenError
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from klamm.client.sasl_login import Ask
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
 
 URL: Final = "sasl.oauthbearer.token.endpoint.url"
 _JAAS: Final = "sasl.jaas.config"

@@ -13,8 +13,8 @@ from klamm.server.security.sasl.key_set import Keys, key_for, verify
 from klamm.server.security.sasl.oauthbearer import InvalidTokenError, Token
 
 if TYPE_CHECKING:
+    from klamm.runtime.clock import Clock
     from klamm.runtime.io_thread import IoThread
-    from klamm.runtime.seams import Clock
 
 log = logging.getLogger(__name__)
 

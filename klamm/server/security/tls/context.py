@@ -17,7 +17,7 @@ from klamm.server.security.tls.algorithms import JavaContext
 from klamm.server.security.tls.stores import Identity, StoreSettings, read_identity, read_trusted
 
 if TYPE_CHECKING:
-    from klamm.runtime.seams import Clock
+    from klamm.runtime.clock import Clock
     from klamm.server.broker import Broker
     from klamm.server.config.listener_settings import ListenerSettings
 

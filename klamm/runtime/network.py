@@ -1,0 +1,99 @@
+"""The network of a node: listening and connecting. Simulations and tests can pass their own."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Protocol
+
+from klamm.system.tcp import BACKLOG, TcpListening, bind, not_a_host
+
+if TYPE_CHECKING:
+    import ssl
+
+TlsContext = Callable[[], "ssl.SSLContext"]
+
+
+class Listening(Protocol):
+    """An open listening socket."""
+
+    @property
+    def port(self) -> int:
+        """The actual port, also if port 0 was requested."""
+        ...
+
+    async def serve(self) -> None:
+        """Start accepting, after `listen` without `is_serving`. Raises OSError."""
+        ...
+
+    def pause(self) -> None:
+        """Accept no connections until `resume`. Clients wait in the backlog."""
+        ...
+
+    def resume(self) -> None: ...
+
+    async def close(self) -> None:
+        """Stop listening. Existing connections stay."""
+        ...
+
+
+class Network(Protocol):
+    """The network of one node."""
+
+    async def listen(
+        self,
+        factory: Callable[[], asyncio.BaseProtocol],
+        host: str,
+        port: int,
+        *,
+        is_serving: bool = True,
+        tls: TlsContext | None = None,
+    ) -> Listening:
+        """Accept connections, each with a protocol from `factory`. Without `is_serving`, only reserve the port.
+
+        `tls` returns the context for a new connection; None: connections are not encrypted.
+
+        Each protocol gets `connection_lost`, also if its connection fails before `connection_made`.
+
+        Raises OSError.
+        """
+        ...
+
+    async def connect(self, factory: Callable[[], asyncio.BaseProtocol], host: str, port: int) -> None:
+        """Connect to an address; `connection_made` is called before this returns. Raises OSError."""
+        ...
+
+
+class TcpNetwork:
+    """TCP with the running event loop. `tls`: for outgoing connections."""
+
+    backlog = BACKLOG
+    tls: ssl.SSLContext | None = None
+
+    async def listen(
+        self,
+        factory: Callable[[], asyncio.BaseProtocol],
+        host: str,
+        port: int,
+        *,
+        is_serving: bool = True,
+        tls: TlsContext | None = None,
+    ) -> Listening:
+        listening = TcpListening(await bind(host, port), factory, self.backlog, tls)
+        if is_serving:
+            await listening.serve()
+        return listening
+
+    async def connect(self, factory: Callable[[], asyncio.BaseProtocol], host: str, port: int) -> None:
+        tls, loop = self.tls, asyncio.get_running_loop()
+        try:
+            await loop.create_connection(factory, host, port, ssl=tls, server_hostname=None if tls is None else host)
+        except UnicodeError:
+            raise not_a_host(host) from None
+
+
+class TlsClientNetwork(TcpNetwork):
+    """TCP, with TLS for outgoing connections. `context` has the certificates."""
+
+    def __init__(self, context: ssl.SSLContext) -> None:
+        self.tls = context
