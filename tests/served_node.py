@@ -9,7 +9,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from klamm.cli.optional_services import OptionalServices, add_service_arguments
 from klamm.client.channel import Channel, Channels
 from klamm.http.client import HttpClient
 from klamm.http.message import Request, Response
@@ -17,6 +16,7 @@ from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.schema import Message
+from klamm.launch.services import OptionalServices, add_service_arguments
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork

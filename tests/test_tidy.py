@@ -20,12 +20,12 @@ OUTSIDE_WORLD = re.compile(
     r"\b(time\.time|time\.time_ns|time\.monotonic|time\.monotonic_ns|time\.sleep|asyncio\.sleep|uuid4\(|os\.urandom"
     r"|random\.(random|randrange|randint|choice|shuffle|Random)|datetime\.now|datetime\.utcnow|secrets\.)"
 )
-OUTSIDE_ALLOWED = ("runtime/clock.py", "runtime/entropy.py", "cli/", "testing/", "presets/")
+OUTSIDE_ALLOWED = ("runtime/clock.py", "runtime/entropy.py", "cli/", "launch/", "testing/", "presets/")
 # Files of partitions, checkpoints and metadata are opened by `log/disk/disk.py` alone.
 FILES = re.compile(
     r"(?<!def )(?<![\w.])open\(|\bos\.(open|fsync|rename|replace|unlink|remove|mkdir|makedirs)\(|\bshutil\.|\bPath\("
 )
-FILES_ALLOWED = ("log/disk/disk.py", "system/", "cli/", "testing/", "presets/", "server/security/")
+FILES_ALLOWED = ("log/disk/disk.py", "system/", "cli/", "launch/", "testing/", "presets/", "server/security/")
 """Certificates and login modules are files of the administrator, not of the log."""
 
 

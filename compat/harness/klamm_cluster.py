@@ -15,7 +15,7 @@ from typing import ClassVar
 from compat.harness.cluster import HERE, ClusterTarget, NodeTarget, Place
 from compat.harness.ports import free_port
 from compat.harness.targets import CLUSTER_ID, KlammTarget
-from klamm.cli.cluster_directories import ClusterNode, ClusterOptions, assign_nodes, prepare
+from klamm.launch.directories import ClusterNode, ClusterOptions, assign_nodes, prepare
 from klamm.log.disk.disk import RealDisk
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.local_cluster import CLIENTS, LocalNode, settings_of

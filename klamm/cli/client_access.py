@@ -28,7 +28,7 @@ def read_settings(path: str | None) -> dict[str, str]:
     """A properties file; none without a path. Raises OSError, ConfigError."""
     if path is None:
         return {}
-    from klamm.cli.settings_sources import read_properties
+    from klamm.launch.settings_sources import read_properties
 
     return {entry.name: entry.value.strip() for entry in read_properties(path)}
 

@@ -34,7 +34,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from klamm.cli.cluster_directories import STATE_FILE, is_in_use
+    from klamm.launch.directories import STATE_FILE, is_in_use
 
     state_file = os.path.join(args.data_dir, STATE_FILE)
     # The process with the lock wrote the file, so the process id in it is valid.

@@ -9,7 +9,7 @@ import signal
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from klamm.cli.cluster_directories import ClusterNode
+    from klamm.launch.directories import ClusterNode
 
 READY_FILE: Final = "ready.json"
 LEAVE: Final = signal.SIGUSR1

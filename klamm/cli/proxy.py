@@ -12,8 +12,8 @@ import sys
 from collections.abc import Callable, Coroutine
 from typing import IO, TYPE_CHECKING
 
-from klamm.cli.own_files import has_other_data, is_trace
 from klamm.cli.ready_file import prepare_ready_file, write_ready
+from klamm.launch.own_files import has_other_data, is_trace
 
 if TYPE_CHECKING:
     from klamm.cli.client_access import Access

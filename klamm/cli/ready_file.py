@@ -14,7 +14,7 @@ import sys
 from collections.abc import Mapping
 from typing import Any, Final
 
-from klamm.cli.own_files import has_other_data, is_ready_file
+from klamm.launch.own_files import has_other_data, is_ready_file
 from klamm.server.config.values import ConfigError
 
 log = logging.getLogger(__name__)

@@ -15,9 +15,9 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from klamm.cli.node_process import LEAVE
-from klamm.cli.optional_services import OptionalServices, add_service_arguments
 from klamm.cli.parent_pipe import OPTION, STANDARD_INPUT, call_when_closed, check_standard_input
 from klamm.cli.ready_file import prepare_ready_file, write_ready
+from klamm.launch.services import OptionalServices, add_service_arguments
 
 if TYPE_CHECKING:
     from klamm.cli.kept_port import KeptPort
@@ -117,8 +117,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from klamm.cli.logs import configure
     from klamm.kproto.errors import KafkaError, ProtocolError
+    from klamm.launch.logs import configure
     from klamm.log.dirs.log_dir import LogDirError
     from klamm.log.dirs.meta_properties import InvalidMetaProperties
     from klamm.metadata.storage_format import StorageError
@@ -189,7 +189,7 @@ def load_config(
 
     Raises ConfigError, OSError.
     """
-    from klamm.cli.settings_sources import read_sources
+    from klamm.launch.settings_sources import read_sources
     from klamm.log.disk.memory_disk import MEMORY_DIRECTORY
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.config.values import ConfigError, Paths

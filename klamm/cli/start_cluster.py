@@ -14,7 +14,12 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from klamm.cli.client_access import OPEN, Access
-from klamm.cli.cluster_directories import (
+from klamm.cli.parent_pipe import STANDARD_INPUT, call_when_closed
+from klamm.cli.ready_file import write_ready
+from klamm.cli.rolling_restart import check_health
+from klamm.cli.supervisor import Supervisor
+from klamm.kproto.uuids import uuid_text
+from klamm.launch.directories import (
     STATE_FILE,
     ClusterNode,
     ClusterOptions,
@@ -24,13 +29,8 @@ from klamm.cli.cluster_directories import (
     locked,
     plan_nodes,
 )
-from klamm.cli.optional_services import ClusterServices
-from klamm.cli.parent_pipe import STANDARD_INPUT, call_when_closed
-from klamm.cli.ready_file import write_ready
-from klamm.cli.rolling_restart import check_health
-from klamm.cli.settings_sources import read_sources
-from klamm.cli.supervisor import Supervisor
-from klamm.kproto.uuids import uuid_text
+from klamm.launch.services import ClusterServices
+from klamm.launch.settings_sources import read_sources
 from klamm.runtime.entropy import SystemEntropy
 from klamm.server.config.addresses import Address
 from klamm.server.config.broker_config import parse_overrides

@@ -16,9 +16,9 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, TextIO
 
-from klamm.cli.cluster_directories import ClusterNode
 from klamm.cli.node_process import LEAVE, NodeProcess
 from klamm.cli.rolling_restart import HealthCheck, RollingRestart
+from klamm.launch.directories import ClusterNode
 
 _POLL_S: Final = 0.02
 _READ_BYTES: Final = 65536

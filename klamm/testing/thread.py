@@ -13,7 +13,7 @@ from collections.abc import Coroutine, Mapping
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from klamm.client.wire_client import WireClient
-from klamm.testing.ports import HeldPorts
+from klamm.launch.ports import HeldPorts
 from klamm.testing.runner import ClusterError
 
 if TYPE_CHECKING:

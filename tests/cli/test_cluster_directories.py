@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from klamm.cli import cluster_directories
-from klamm.cli.cluster_directories import ClusterNode, ClusterOptions, cluster_id_of, free_ports, prepare
 from klamm.cli.main import parser
 from klamm.cli.start_cluster import overrides_of
+from klamm.launch import directories as cluster_directories
+from klamm.launch.directories import ClusterNode, ClusterOptions, cluster_id_of, free_ports, prepare
 from klamm.log.dirs.meta_properties import MetaProperties, read
 from klamm.log.disk.disk import RealDisk
 from klamm.metadata.raft.voters import VoterSet

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from kafka import KafkaConsumer, KafkaProducer
 
-from klamm.cli.cluster_directories import is_in_use, locked
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
+from klamm.launch.directories import is_in_use, locked
 from klamm.testing.wire import WireClient
 from tests.cli.test_start_command import run, started
 

@@ -250,7 +250,7 @@ def test_a_broker_does_not_import_the_tools() -> None:
         "klamm.cli.log",
         "klamm.kproto.record_decoders",
     )
-    assert [n for n in json.loads(done.stdout) if n.startswith(tools) and n != "klamm.cli.logs"] == []
+    assert [n for n in json.loads(done.stdout) if n.startswith(tools)] == []
 
 
 def test_letters_that_the_output_cannot_encode(tmp_path: Path) -> None:

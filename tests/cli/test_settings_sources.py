@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from klamm.cli.settings_sources import read_sources
+from klamm.launch.settings_sources import read_sources
 from klamm.server.config.environment import settings_from
 from klamm.server.config.values import ConfigError
 

@@ -16,9 +16,9 @@ import pytest
 
 from compat.harness.waiting import eventually
 from klamm.cli import node_process, rolling_restart
-from klamm.cli.cluster_directories import ClusterNode
 from klamm.cli.rolling_restart import Health
 from klamm.cli.supervisor import Supervisor
+from klamm.launch.directories import ClusterNode
 from klamm.server.config.local_cluster import LocalNode
 
 FAKE = str(Path(__file__).with_name("fake_node.py"))

@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 
 from compat.harness.waiting import eventually
-from klamm.cli.optional_services import OptionalServices, add_service_arguments
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
+from klamm.launch.services import OptionalServices, add_service_arguments
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.server.config.broker_config import BrokerConfig

@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from klamm.cli.cluster_directories import free_ports
 from klamm.kproto import apis
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
+from klamm.launch.directories import free_ports
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata import features
 from klamm.metadata.image.cluster import VersionRange

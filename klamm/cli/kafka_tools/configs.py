@@ -111,7 +111,7 @@ def _changes(args: argparse.Namespace) -> tuple[dict[str, str], list[str]]:
         )
     added = {}
     if args.add_config_file is not None:
-        from klamm.cli.settings_sources import read_properties
+        from klamm.launch.settings_sources import read_properties
 
         added = {entry.name: entry.value for entry in read_properties(args.add_config_file)}
     for entry in _COMMA.split(args.add_config or ""):

@@ -16,7 +16,7 @@ DEFAULT_PORT: Final = 2181
 
 
 def run(name: str, arguments: Sequence[str]) -> int:
-    from klamm.cli.settings_sources import read_properties
+    from klamm.launch.settings_sources import read_properties
     from klamm.server.config.values import ConfigError
 
     if len(arguments) != 1 or arguments[0].startswith("-"):

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from klamm.cli.own_files import has_other_data
+from klamm.launch.own_files import has_other_data
 from klamm.presets.preset import Preset, parse_kinds, preset
 from klamm.presets.secure_folder import write_private
 from klamm.presets.users import create_users, start_issuer

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.serialization import BestAvailableEncryption
 
 from compat.features.security.credentials import STORES
 from compat.features.security.restrictions import PLAIN_MODULE
-from klamm.cli.settings_sources import read_properties
+from klamm.launch.settings_sources import read_properties
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.values import ConfigError
 from klamm.server.security.sasl.issuer import Issuer

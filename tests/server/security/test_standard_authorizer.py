@@ -7,7 +7,6 @@ import logging
 import pytest
 
 from compat.harness.waiting import eventually
-from klamm.cli.cluster_directories import free_ports
 from klamm.client.sasl_login import SaslLogin
 from klamm.kproto import errors
 from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
@@ -17,6 +16,7 @@ from klamm.kproto.messages.delete_acls import DeleteAclsRequest
 from klamm.kproto.messages.describe_acls import DescribeAclsRequest
 from klamm.kproto.messages.describe_configs import DescribeConfigsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
+from klamm.launch.directories import free_ports
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.image.acls import ALL, ALLOW, ANY, LITERAL, MATCH, PREFIXED
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER

@@ -19,9 +19,9 @@ from typing import Final, NamedTuple
 
 from klamm.cli.kept_port import is_free
 from klamm.cli.node_process import READY_FILE
-from klamm.cli.own_files import has_other_data, is_ready_file
-from klamm.cli.settings_sources import read_properties
 from klamm.kproto.uuids import uuid_text
+from klamm.launch.own_files import has_other_data, is_ready_file
+from klamm.launch.settings_sources import read_properties
 from klamm.log.dirs.log_dir import LOCK
 from klamm.log.dirs.meta_properties import FILE as META_PROPERTIES
 from klamm.log.dirs.meta_properties import read as read_meta_properties

@@ -1,0 +1,1 @@
+"""Starts the nodes of a cluster on this machine."""
