@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import selectors
 import socket
 import struct
 from collections.abc import Mapping
@@ -93,6 +94,10 @@ class WireClient:
         `newest` is for requests with fields that later versions do not have. Raises KafkaError with UNSUPPORTED_VERSION
         if there is no common version.
         """
+        return self.ask(request, self.newest_version(request, newest), response)
+
+    def newest_version(self, request: Message, newest: int | None = None) -> int:
+        """The version that `ask_newest` uses."""
         api = APIS[type(request).__schema__.key]
         newest = api.high if newest is None else newest
         low, high = self.versions().get(api.key, (0, -1))
@@ -100,7 +105,13 @@ class WireClient:
             has = f"has versions {low} to {high}" if high >= 0 else "does not support the API"
             message = f"{api.name} requires a version from {api.low} to {newest}; the broker {has}"
             raise KafkaError(errors.UNSUPPORTED_VERSION, message)
-        return self.ask(request, min(high, newest), response)
+        return min(high, newest)
+
+    def is_closed_by_peer(self) -> bool:
+        """Whether the broker has closed the connection. Call it only while no response is due."""
+        with selectors.DefaultSelector() as selector:
+            selector.register(self._socket, selectors.EVENT_READ)
+            return bool(selector.select(0))
 
     def authenticate(self, login: Login) -> None:
         """Authenticate a new connection. Raises KafkaError if the broker refuses the credentials."""

@@ -1,0 +1,312 @@
+"""The driver for programs without an event loop. It works with klamm and with Kafka, also older releases.
+
+Without asyncio, a command starts in half the time: health checks run one every few seconds.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeVar
+
+from klamm.client.operation import (
+    ANY_BROKER,
+    CONTROLLER,
+    Backoff,
+    FindCoordinator,
+    FindCoordinators,
+    FindLeaders,
+    Offload,
+    Operation,
+    Send,
+    TopicLeaders,
+    check,
+)
+from klamm.client.wire_client import WireClient
+from klamm.kproto import errors
+from klamm.kproto.apis import APIS
+from klamm.kproto.catalog import message_class
+from klamm.kproto.codec_writer import UnsupportedField
+from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
+
+if TYPE_CHECKING:
+    import ssl
+
+    from klamm.client.sasl_login import Login
+
+R = TypeVar("R")
+
+_TIMEOUT_MIN_S: Final = 0.1
+"""A socket with a timeout of 0 would not wait at all."""
+_LOOKUP_AGE_S: Final = 5.0
+"""After this time leaders are looked up again, so that new partitions are used."""
+_FIND_ONE_KEY: Final = 3
+"""The last version of FindCoordinator for a single group."""
+
+
+class BlockingClock(Protocol):
+    """Time in seconds. The module `time` is such a clock."""
+
+    def monotonic(self) -> float: ...
+    def sleep(self, seconds: float, /) -> None: ...
+
+
+class ConnectionFailed(KafkaError):
+    """A broker cannot be reached, or did not respond. The message names its address."""
+
+
+class Unreachable(ConnectionFailed):
+    """No bootstrap server responded. `is_final`: no host name can be resolved, so another attempt is useless."""
+
+    def __init__(self, message: str, is_final: bool = False) -> None:
+        super().__init__(errors.BROKER_NOT_AVAILABLE, message)
+        self.is_final = is_final
+
+    def __str__(self) -> str:
+        return self.message
+
+
+class Refused(Unreachable):
+    """A broker refused the client's credentials, or the client the broker's certificate."""
+
+
+class Client:
+    """Connections to the brokers of a cluster. They are opened when needed, also again.
+
+    `timeout_s` limits the wait for each response. `retry_s`, the same at first, limits repeated attempts.
+    """
+
+    def __init__(
+        self,
+        servers: Iterable[str],
+        clock: BlockingClock,
+        *,
+        timeout_s: float = 30.0,
+        client_id: str = "klamm",
+        tls: ssl.SSLContext | None = None,
+        login: Login | None = None,
+    ) -> None:
+        """Connect to the first of `servers` (host:port) that responds. Raises Unreachable with the reason of each."""
+        self.retry_s = timeout_s
+        self._servers, self._clock, self._timeout_s = list(servers), clock, max(timeout_s, _TIMEOUT_MIN_S)
+        self._client_id, self._tls, self._login = client_id, tls, login
+        self._connections: dict[str, WireClient] = {}
+        self._brokers: dict[int, str] = {}
+        self._topics: dict[str, tuple[float, TopicLeaders]] = {}
+        self._coordinators: dict[str, int] = {}
+        self.server = ""
+        """The address of the broker that gets the requests for any broker."""
+        self._any_connection()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        while self._connections:
+            self._connections.popitem()[1].close()
+
+    def run(self, operation: Operation[R]) -> R:
+        """Run an operation. Raises KafkaError, and ProtocolError for an invalid request or response."""
+        result: Any = None
+        while True:
+            try:
+                wish = operation.throw(result) if isinstance(result, KafkaError) else operation.send(result)
+            except StopIteration as done:
+                return done.value  # type: ignore[no-any-return]
+            try:
+                result = None if wish is None else self._fulfil(wish)
+            except KafkaError as error:
+                result = error
+
+    def _fulfil(self, wish: object) -> Any:
+        match wish:
+            case Send():
+                return self._send(wish)
+            case list():
+                return self._send_all(wish)
+            case FindLeaders():
+                return self._find_leaders(wish)
+            case FindCoordinator():
+                return self._find_coordinator(wish.group_id)
+            case FindCoordinators():
+                return [broker.node_id for broker in self.metadata().brokers]
+            case Offload():
+                return wish.function()
+        assert isinstance(wish, Backoff)
+        pause_ms = wish.pause_ms(self._clock.monotonic() * 1000, self.retry_s * 1000)
+        if pause_ms is not None:
+            self._forget()
+            self._clock.sleep(pause_ms / 1000)
+        return pause_ms is not None
+
+    # -- lookups
+
+    def metadata(self, topics: Iterable[str] = (), *, is_creating: bool = False) -> MetadataResponse:
+        """The brokers and the given topics. Raises KafkaError."""
+        rows = [MetadataRequest.MetadataRequestTopic(name=name) for name in topics]
+        request = MetadataRequest(topics=rows, allow_auto_topic_creation=is_creating)
+        response: MetadataResponse = self._send(Send(ANY_BROKER, request))
+        self._brokers = {
+            row.node_id: f"[{row.host}]:{row.port}" if ":" in row.host else f"{row.host}:{row.port}"
+            for row in response.brokers
+        }
+        return response
+
+    def versions(self, broker_id: int) -> Mapping[int, tuple[int, int]]:
+        """API key -> the versions that a broker supports. Raises KafkaError."""
+        return self._connection(broker_id)[1].versions()
+
+    def _forget(self) -> None:
+        self._topics.clear()
+        self._coordinators.clear()
+
+    def _find_leaders(self, wish: FindLeaders) -> dict[str, TopicLeaders | KafkaError]:
+        now_s = self._clock.monotonic()
+        topics: dict[str, TopicLeaders | KafkaError] = {
+            name: self._topics[name][1]
+            for name in wish.topics
+            if name in self._topics and now_s < self._topics[name][0]
+        }
+        missing = [name for name in wish.topics if name not in topics]
+        try:
+            rows = self.metadata(missing, is_creating=wish.is_creating).topics if missing else []
+        except KafkaError as error:
+            return topics | dict.fromkeys(missing, error)
+        for row in rows:
+            name = row.name or ""
+            if row.error_code:
+                topics[name] = KafkaError(row.error_code, f"topic {name}: {errors.info(row.error_code).message}")
+            else:
+                leaders = dict(sorted((one.partition_index, one.leader_id) for one in row.partitions))
+                topics[name] = topic = TopicLeaders(row.topic_id, leaders)
+                self._topics[name] = now_s + _LOOKUP_AGE_S, topic
+        return topics
+
+    def _find_coordinator(self, group_id: str) -> int:
+        from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
+
+        if group_id not in self._coordinators:
+            response = self._send(Send(ANY_BROKER, FindCoordinatorRequest(key=group_id), _FIND_ONE_KEY))
+            check(response)
+            self.metadata()  # the broker may be new, or have a new address
+            self._coordinators[group_id] = response.node_id
+        return self._coordinators[group_id]
+
+    # -- requests
+
+    def _send(self, send: Send) -> Any:
+        (response,) = self._send_all([send])
+        if isinstance(response, KafkaError):
+            raise response
+        return response
+
+    def _send_all(self, sends: Sequence[Send]) -> list[Any]:
+        """Write all requests, then read all responses."""
+        results: list[Any] = [None] * len(sends)
+        connections, sent = {}, []
+        try:
+            for number, send in enumerate(sends):  # first: finding a broker can take a request of its own
+                try:
+                    connections[number] = self._connection(send.destination)
+                except KafkaError as error:
+                    results[number] = error
+            for number, (address, connection) in connections.items():
+                _, request, newest = sends[number]
+                try:
+                    version = connection.newest_version(request, newest)
+                    sent.append((number, version, connection.send(request, version)))
+                except (KafkaError, UnsupportedField, OSError) as error:
+                    results[number] = self._failure(address, error)
+            for number, version, correlation_id in sent:
+                address, connection = connections[number]
+                response = message_class(f"{APIS[sends[number].request.__schema__.key].name}Response")
+                try:
+                    results[number] = connection.receive(response, version, correlation_id)
+                except OSError as error:
+                    results[number] = self._failure(address, error)
+        except BaseException:
+            self.close()  # a response that is still to come must not be taken for that of a later request
+            raise
+        if any(send.destination == CONTROLLER for send in sends):
+            self._forget()
+        return results
+
+    def _failure(self, address: str, error: Exception) -> KafkaError:
+        if not isinstance(error, OSError):
+            return error if isinstance(error, KafkaError) else KafkaError(errors.UNSUPPORTED_VERSION, str(error))
+        if address in self._connections:
+            self._connections.pop(address).close()
+        code = errors.REQUEST_TIMED_OUT if isinstance(error, TimeoutError) else errors.NETWORK_EXCEPTION
+        return ConnectionFailed(code, f"the connection to {address} failed: {failure_text(error)}")
+
+    # -- connections
+
+    def _connection(self, destination: int) -> tuple[str, WireClient]:
+        """An only broker is the bootstrap server, whatever address it advertises.
+
+        Inside a container, the address for clients outside cannot be reached.
+        """
+        if destination >= 0 and destination not in self._brokers:
+            self.metadata()
+            if destination not in self._brokers:
+                raise KafkaError(errors.BROKER_NOT_AVAILABLE, f"the cluster has no broker {destination}")
+        if destination < 0 or len(self._brokers) == 1:
+            return self._any_connection()
+        address = self._brokers[destination]
+        try:
+            return address, self._connect(address)
+        except (OSError, ProtocolError, KafkaError) as error:
+            message = f"broker {destination} cannot be reached at {address}: {failure_text(error)}"
+            raise ConnectionFailed(errors.BROKER_NOT_AVAILABLE, message) from None
+
+    def _any_connection(self) -> tuple[str, WireClient]:
+        """The last broker that was used, or else the first that responds."""
+        failures: dict[str, Exception] = {}
+        for address in dict.fromkeys(filter(None, [self.server, *self._servers, *self._brokers.values()])):
+            try:
+                connection = self._connect(address)
+            except (OSError, ProtocolError, KafkaError) as error:
+                failures[address] = error
+            else:
+                self.server = address
+                return address, connection
+        is_final = all(isinstance(error, socket.gaierror) for error in failures.values())
+        reasons = [
+            f"{name}: {'not a Kafka broker: ' if isinstance(error, ProtocolError) else ''}{failure_text(error)}"
+            for name, error in failures.items()
+        ]
+        raise (Refused if any(map(_is_refusal, failures.values())) else Unreachable)("; ".join(reasons), is_final)
+
+    def _connect(self, address: str) -> WireClient:
+        if address in self._connections:
+            if not self._connections[address].is_closed_by_peer():  # as after a restart, or a long idle time
+                return self._connections[address]
+            self._connections.pop(address).close()
+        connection = WireClient(address, self._timeout_s, self._client_id, self._tls)
+        try:
+            if self._login is not None:
+                connection.authenticate(self._login)
+            connection.versions()
+        except BaseException:
+            connection.close()
+            raise
+        self._connections[address] = connection
+        return connection
+
+
+def _is_refusal(error: Exception) -> bool:
+    """Whether SASL or TLS failed. The module `ssl` is loaded only for clients that use it."""
+    return isinstance(error, KafkaError) or type(error).__module__ == "ssl"
+
+
+def failure_text(error: Exception) -> str:
+    """Why a connection or request failed."""
+    if isinstance(error, TimeoutError):
+        return "no response in time"
+    if isinstance(error, ConnectionFailed):
+        return error.message
+    return str(error.strerror or error) if isinstance(error, OSError) else str(error)

@@ -1,0 +1,62 @@
+"""Reads and changes the settings of topics and brokers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from klamm.client.operation import ANY_BROKER, Operation, Send, check
+from klamm.kproto import errors
+from klamm.kproto.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
+from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
+
+TOPIC: Final = 2
+BROKER: Final = 4
+"""Resource types. A broker's name is its id, or empty for the default of all brokers."""
+SOURCES: Final = {
+    1: "DYNAMIC_TOPIC_CONFIG",
+    2: "DYNAMIC_BROKER_CONFIG",
+    3: "DYNAMIC_DEFAULT_BROKER_CONFIG",
+    4: "STATIC_BROKER_CONFIG",
+    5: "DEFAULT_CONFIG",
+    6: "DYNAMIC_BROKER_LOGGER_CONFIG",
+}
+"""Kafka's names for where a value comes from."""
+TOPIC_SOURCE, BROKER_SOURCE, BROKER_DEFAULT_SOURCE, DEFAULT_SOURCE = 1, 2, 3, 5
+_SET, _DELETE = 0, 1
+
+Setting = DescribeConfigsResponse.DescribeConfigsResult.DescribeConfigsResourceResult
+
+
+def describe_configs(
+    resource_type: int, names: Iterable[str], *, with_synonyms: bool = False
+) -> Operation[dict[str, list[Setting]]]:
+    """Resource -> its settings, for several topics or one broker. Topics that do not exist are left out."""
+    resource = DescribeConfigsRequest.DescribeConfigsResource
+    rows = [resource(resource_type=resource_type, resource_name=name, configuration_keys=None) for name in names]
+    if not rows:
+        return {}
+    request = DescribeConfigsRequest(resources=rows, include_synonyms=with_synonyms)
+    response = yield Send(_destination(resource_type, rows[0].resource_name), request)
+    results = [result for result in response.results if result.error_code != errors.UNKNOWN_TOPIC_OR_PARTITION]
+    check(*results)
+    return {result.resource_name: list(result.configs) for result in results}
+
+
+def alter_configs(
+    resource_type: int, name: str, changes: Iterable[tuple[str, str | None]], *, validate_only: bool = False
+) -> Operation[None]:
+    """Change settings of one resource, all or none; the others stay. The value None resets a setting."""
+    resource = IncrementalAlterConfigsRequest.AlterConfigsResource
+    configs = [
+        resource.AlterableConfig(name=key, config_operation=_DELETE if value is None else _SET, value=value)
+        for key, value in changes
+    ]
+    row = resource(resource_type=resource_type, resource_name=name, configs=configs)
+    request = IncrementalAlterConfigsRequest(resources=[row], validate_only=validate_only)
+    check(*(yield Send(_destination(resource_type, name), request)).responses)
+
+
+def _destination(resource_type: int, name: str) -> int:
+    """A broker serves requests for its own settings only."""
+    return int(name) if resource_type == BROKER and name else ANY_BROKER

@@ -1,0 +1,300 @@
+"""Groups of all types: their members, their offsets and lag, and changes of these."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from klamm.client.offsets import EARLIEST, LATEST, Position, find_positions, list_offsets
+from klamm.client.operation import (
+    Backoff,
+    FindCoordinator,
+    FindCoordinators,
+    Operation,
+    Send,
+    TopicPartition,
+    check,
+    error_of,
+)
+from klamm.client.routing import COORDINATOR_MOVED, by_topic, send_to_coordinator
+from klamm.kproto import errors
+from klamm.kproto.catalog import message_class
+from klamm.kproto.consumer_protocol import ConsumerProtocolAssignment
+from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
+from klamm.kproto.messages.delete_groups import DeleteGroupsRequest
+from klamm.kproto.messages.delete_share_group_offsets import DeleteShareGroupOffsetsRequest
+from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
+from klamm.kproto.messages.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
+from klamm.kproto.messages.list_groups import ListGroupsRequest
+from klamm.kproto.messages.offset_commit import OffsetCommitRequest
+from klamm.kproto.messages.offset_delete import OffsetDeleteRequest
+from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
+
+CLASSIC, CONSUMER, SHARE, STREAMS = "classic", "consumer", "share", "streams"
+"""The types of groups. CONSUMER is also the protocol of classic groups that read topics."""
+TYPES: Final = (CONSUMER, CLASSIC, SHARE, STREAMS)
+HAS_MEMBERS: Final = frozenset(
+    {errors.UNKNOWN_MEMBER_ID, errors.NON_EMPTY_GROUP, errors.GROUP_SUBSCRIBED_TO_TOPIC, errors.STALE_MEMBER_EPOCH}
+)
+"""The errors with which coordinators refuse changes of a group that is in use."""
+_FETCH_ONE_GROUP: Final = 7
+_COMMIT_BY_NAME: Final = 9
+"""The last versions of OffsetFetch for a single group, and of OffsetCommit with names of topics instead of ids."""
+_ROWS_PER_STEP: Final = 250
+
+
+class ListedGroup(NamedTuple):
+    """`state` is empty from brokers before Kafka 2.6."""
+
+    group_id: str
+    type: str
+    state: str
+    protocol_type: str
+
+
+class Member(NamedTuple):
+    """`epoch` and `subscribed` are known in consumer and share groups."""
+
+    member_id: str
+    instance_id: str | None
+    client_id: str
+    host: str
+    partitions: list[TopicPartition]
+    epoch: int | None = None
+    subscribed: list[str] | None = None
+
+
+class Group(NamedTuple):
+    """`epoch` is None for a classic group, whose generation brokers do not show."""
+
+    group_id: str
+    type: str
+    state: str
+    epoch: int | None
+    assignor: str
+    coordinator: int
+    members: list[Member]
+
+
+class Committed(NamedTuple):
+    """Of a share group: the offset from which it reads on, and the broker's count of the records that are left."""
+
+    offset: int
+    metadata: str = ""
+    lag: int | None = None
+
+
+class PartitionLag(NamedTuple):
+    """A partition that a group reads. None: it has no offset or no member, or the log cannot be read."""
+
+    partition: TopicPartition
+    committed: Committed | None
+    start: int | None
+    end: int | None
+    member: Member | None
+
+    @property
+    def lag(self) -> int | None:
+        """As Kafka's tools show it: the distance to the end, also where the records have been deleted."""
+        if self.committed is None or self.end is None:
+            return None
+        return self.end - self.committed.offset if self.committed.lag is None else self.committed.lag
+
+    @property
+    def unread(self) -> int | None:
+        """The part of the lag that is still in the log."""
+        lag = self.lag
+        return None if lag is None or self.end is None else max(min(lag, self.end - (self.start or 0)), 0)
+
+
+def list_groups() -> Operation[list[ListedGroup]]:
+    """The groups of all brokers, sorted by id."""
+    backoff = Backoff()
+    while True:
+        groups = {}
+        try:
+            for broker_id in (yield FindCoordinators()):
+                response = yield Send(broker_id, ListGroupsRequest())
+                check(response)
+                for row in response.groups:
+                    group_type = row.group_type.lower() or CLASSIC
+                    groups[row.group_id] = ListedGroup(row.group_id, group_type, row.group_state, row.protocol_type)
+            return sorted(groups.values())
+        except KafkaError as error:
+            if error.code not in COORDINATOR_MOVED or not (yield backoff):
+                raise
+
+
+def describe_group(group_id: str, types: Sequence[str] = TYPES) -> Operation[Group]:
+    """State and members of a group that has one of `types`. Raises GROUP_ID_NOT_FOUND."""
+    for group_type in types:
+        request: Any = DescribeGroupsRequest(groups=[group_id])
+        if group_type != CLASSIC:
+            request_class: Any = message_class(f"{group_type.capitalize()}GroupDescribeRequest")
+            request = request_class(group_ids=[group_id], include_authorized_operations=False)
+        try:
+            (row,) = (yield from send_to_coordinator(group_id, request, lambda response: response.groups)).groups
+        except KafkaError as error:
+            if error.code not in (errors.GROUP_ID_NOT_FOUND, errors.UNSUPPORTED_VERSION):
+                raise
+            continue
+        if row.group_state != "Dead":
+            epoch, assignor = (
+                (None, row.protocol_data) if group_type == CLASSIC else (row.group_epoch, row.assignor_name)
+            )
+            members = []
+            for member in row.members:
+                members.append(_member(group_type, row, member))
+                yield
+            coordinator = yield FindCoordinator(group_id)
+            return Group(group_id, group_type, row.group_state, epoch, assignor or "", coordinator, members)
+    raise KafkaError(errors.GROUP_ID_NOT_FOUND, f"Group {group_id} not found.")
+
+
+def _member(group_type: str, group: Any, row: Any) -> Member:
+    instance_id = row.group_instance_id if group_type == CLASSIC else getattr(row, "instance_id", None)
+    identity = row.member_id, instance_id, row.client_id, row.client_host
+    if group_type == CLASSIC:
+        return Member(*identity, assigned_partitions(row.member_assignment))
+    if group_type == STREAMS:
+        return Member(*identity, _read_by_tasks(row.assignment.active_tasks, group.topology))
+    partitions = [(topic.topic_name, index) for topic in row.assignment.topic_partitions for index in topic.partitions]
+    return Member(*identity, partitions, row.member_epoch, list(row.subscribed_topic_names))
+
+
+def assigned_partitions(assignment: bytes) -> list[TopicPartition]:
+    """The partitions in the assignment of a classic member; none if it is no consumer, such as a worker of Connect."""
+    try:
+        decoded = ConsumerProtocolAssignment.decode_from(assignment, 2, 0)[0] if len(assignment) > 2 else None
+    except ProtocolError:
+        return []
+    return [(row.topic, index) for row in decoded.assigned_partitions for index in row.partitions] if decoded else []
+
+
+def _read_by_tasks(tasks: Iterable[Any], topology: Any) -> list[TopicPartition]:
+    topics = {
+        each.subtopology_id: [*each.source_topics, *(topic.name for topic in each.repartition_source_topics)]
+        for each in (() if topology is None else topology.subtopologies or ())
+    }
+    return [
+        (name, index) for task in tasks for name in topics.get(task.subtopology_id, ()) for index in task.partitions
+    ]
+
+
+def delete_group(group_id: str) -> Operation[None]:
+    """Delete a group without members, and its offsets."""
+    yield from send_to_coordinator(group_id, DeleteGroupsRequest(groups_names=[group_id]), lambda reply: reply.results)
+
+
+def committed_offsets(group_id: str, group_type: str = CLASSIC) -> Operation[dict[TopicPartition, Committed]]:
+    """The offsets of a group. Only those of share groups need the type."""
+    if group_type == SHARE:
+        shared = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup(group_id=group_id, topics=None)
+        request = DescribeShareGroupOffsetsRequest(groups=[shared])
+        (group,) = (yield from send_to_coordinator(group_id, request, lambda response: response.groups)).groups
+        return {
+            (topic.topic_name, row.partition_index): Committed(row.start_offset, "", row.lag if row.lag >= 0 else None)
+            for topic in group.topics
+            for row in topic.partitions
+            if row.start_offset >= 0
+        }
+    fetch = OffsetFetchRequest(group_id=group_id, topics=None)
+    response = yield from send_to_coordinator(group_id, fetch, newest=_FETCH_ONE_GROUP)
+    return {
+        (topic.name, row.partition_index): Committed(row.committed_offset, row.metadata or "")
+        for topic in response.topics
+        for row in topic.partitions
+        if row.committed_offset >= 0 and not row.error_code
+    }
+
+
+def group_lag(group: Group) -> Operation[list[PartitionLag]]:
+    """The partitions with an offset or a member, sorted."""
+    committed = yield from committed_offsets(group.group_id, group.type)
+    owners = {partition: member for member in group.members for partition in member.partitions}
+    partitions = sorted(committed.keys() | owners.keys())
+    starts = yield from list_offsets(partitions, EARLIEST, is_partial=True)
+    ends = yield from list_offsets(partitions, LATEST, is_partial=True)
+    rows = []
+    for partition in partitions:
+        start, end = (offsets[partition].offset if partition in offsets else None for offsets in (starts, ends))
+        rows.append(PartitionLag(partition, committed.get(partition), start, end, owners.get(partition)))
+        if not len(rows) % _ROWS_PER_STEP:
+            yield
+    return rows
+
+
+def commit_offsets(
+    group_id: str, offsets: Mapping[TopicPartition, int], member_id: str = "", generation: int = -1
+) -> Operation[None]:
+    """Commit as a member, or for a group without members, which need not exist."""
+    topic = OffsetCommitRequest.OffsetCommitRequestTopic
+    row = topic.OffsetCommitRequestPartition
+    rows = {one: row(partition_index=one[1], committed_offset=offsets[one], committed_metadata="") for one in offsets}
+    topics = [topic(name=name, partitions=partitions) for name, partitions in by_topic(rows).items()]
+    request = OffsetCommitRequest(
+        group_id=group_id, generation_id_or_member_epoch=generation, member_id=member_id, topics=topics
+    )
+    if topics:
+        yield from send_to_coordinator(
+            group_id, request, lambda response: _partitions(response.topics), _COMMIT_BY_NAME, is_creating=True
+        )
+
+
+def reset_offsets(
+    group_id: str, positions: Mapping[TopicPartition, Position], *, is_preview: bool = False
+) -> Operation[dict[TopicPartition, tuple[int | None, int]]]:
+    """Move the offsets of a group without members; a new one is created. Returns each offset before and after."""
+    try:
+        group_type = (yield from describe_group(group_id)).type
+        before = {one: row.offset for one, row in (yield from committed_offsets(group_id, group_type)).items()}
+    except KafkaError as error:
+        if error.code != errors.GROUP_ID_NOT_FOUND:
+            raise
+        group_type, before = CLASSIC, {}
+    after = yield from find_positions(positions, before)
+    if not is_preview:
+        yield from (_alter_share_offsets if group_type == SHARE else commit_offsets)(group_id, after)
+    return {partition: (before.get(partition), offset) for partition, offset in after.items()}
+
+
+def _alter_share_offsets(group_id: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]:
+    topic = AlterShareGroupOffsetsRequest.AlterShareGroupOffsetsRequestTopic
+    row = topic.AlterShareGroupOffsetsRequestPartition
+    rows = by_topic({one: row(partition_index=one[1], start_offset=offset) for one, offset in offsets.items()})
+    topics = [topic(topic_name=name, partitions=partitions) for name, partitions in rows.items()]
+    request = AlterShareGroupOffsetsRequest(group_id=group_id, topics=topics)
+    yield from send_to_coordinator(group_id, request, lambda response: [response, *_partitions(response.responses)])
+
+
+def delete_offsets(
+    group_id: str, partitions: Collection[TopicPartition]
+) -> Operation[dict[TopicPartition, KafkaError]]:
+    """Delete offsets of a group that is no share group. Returns the partitions for which this is refused."""
+    topic = OffsetDeleteRequest.OffsetDeleteRequestTopic
+    rows = by_topic({one: topic.OffsetDeleteRequestPartition(partition_index=one[1]) for one in partitions})
+    request = OffsetDeleteRequest(group_id=group_id, topics=[topic(name=name, partitions=rows[name]) for name in rows])
+    response = yield from send_to_coordinator(group_id, request)
+    return {
+        (one.name, row.partition_index): error_of(row)
+        for one in response.topics
+        for row in one.partitions
+        if row.error_code
+    }
+
+
+def forget_topic(group: Group, name: str) -> Operation[None]:
+    """Delete all offsets of a group in a topic."""
+    if group.type == SHARE:
+        topic = DeleteShareGroupOffsetsRequest.DeleteShareGroupOffsetsRequestTopic(topic_name=name)
+        request = DeleteShareGroupOffsetsRequest(group_id=group.group_id, topics=[topic])
+        yield from send_to_coordinator(group.group_id, request, lambda response: [response, *response.responses])
+        return
+    partitions = [partition for partition in (yield from committed_offsets(group.group_id)) if partition[0] == name]
+    for error in (yield from delete_offsets(group.group_id, partitions)).values():
+        raise error
+
+
+def _partitions(topics: Iterable[Any]) -> list[Any]:
+    return [row for topic in topics for row in topic.partitions]

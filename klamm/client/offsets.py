@@ -1,0 +1,97 @@
+"""Looks up offsets in partitions: the ends of their logs, times, and the positions to which readers and groups move."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Final, Literal, NamedTuple
+
+from klamm.client.operation import TIMEOUT_MS, Operation, TopicPartition
+from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, ForLeaders, checked, send_to_leaders
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.list_offsets import ListOffsetsRequest
+
+LATEST: Final = -1
+EARLIEST: Final = -2
+MAX_TIMESTAMP: Final = -3
+"""Special timestamps: the ends of a log, and its record with the largest timestamp."""
+_OFFLINE: Final = frozenset({errors.LEADER_NOT_AVAILABLE, errors.BROKER_NOT_AVAILABLE})
+
+
+class Offset(NamedTuple):
+    """Both are -1 if there is no such record."""
+
+    offset: int
+    timestamp: int
+
+
+class Position(NamedTuple):
+    """A place in a partition. `value` is the offset, the time in ms, or the distance from the current offset."""
+
+    kind: Literal["earliest", "latest", "offset", "time", "shift"]
+    value: int = 0
+
+
+def list_offsets(
+    partitions: Collection[TopicPartition],
+    timestamp: int | Mapping[TopicPartition, int],
+    *,
+    is_committed: bool = False,
+    is_partial: bool = False,
+) -> Operation[dict[TopicPartition, Offset]]:
+    """The offset of the first record at or after a timestamp, or at a special one.
+
+    `is_committed`: only before the first open transaction. `is_partial`: leave out the partitions that cannot be read,
+    and do not wait for those that are offline.
+    """
+    topic = ListOffsetsRequest.ListOffsetsTopic
+    plan = ForLeaders(
+        lambda partition: topic.ListOffsetsPartition(
+            partition_index=partition[1], timestamp=timestamp if isinstance(timestamp, int) else timestamp[partition]
+        ),
+        lambda rows: ListOffsetsRequest(
+            replica_id=-1,
+            isolation_level=int(is_committed),
+            topics=[topic(name=name, partitions=rows[name]) for name in rows],
+            timeout_ms=TIMEOUT_MS,
+        ),
+        lambda response: (((one.name, row.partition_index), row) for one in response.topics for row in one.partitions),
+    )
+    retried = LEADER_MOVED - _OFFLINE if is_partial else LEADER_MOVED | NO_RESPONSE
+    results = yield from send_to_leaders(partitions, plan, retried)
+    return {
+        partition: Offset(row.offset, row.timestamp)
+        for partition, row in (results if is_partial else checked(results)).items()
+        if not isinstance(row, KafkaError)
+    }
+
+
+def find_positions(
+    positions: Mapping[TopicPartition, Position],
+    current: Mapping[TopicPartition, int] | None = None,
+    *,
+    is_committed: bool = False,
+    is_partial: bool = False,
+) -> Operation[dict[TopicPartition, int]]:
+    """The offsets of positions, moved into the log if they are outside. The flags are those of `list_offsets`.
+
+    A shift begins at the `current` offset, and without one at the end. A time after the last record is the end.
+    """
+    # Negative timestamps have a special meaning.
+    times = {partition: max(position.value, 0) for partition, position in positions.items() if position.kind == "time"}
+    at_time = yield from list_offsets(times, times, is_committed=is_committed, is_partial=is_partial)
+    starts = yield from list_offsets(positions, EARLIEST, is_partial=is_partial)
+    ends = yield from list_offsets(positions, LATEST, is_committed=is_committed, is_partial=is_partial)
+    offsets = {}
+    for partition, (kind, value) in positions.items():
+        if partition not in starts or partition not in ends or (kind == "time" and partition not in at_time):
+            continue
+        start, end = starts[partition].offset, ends[partition].offset
+        if kind == "time":
+            offset = at_time[partition].offset if at_time[partition].offset >= 0 else end
+        elif kind == "shift":
+            offset = (current or {}).get(partition, end) + value
+        else:
+            offset = {"earliest": start, "latest": end, "offset": value}[kind]
+        offsets[partition] = min(max(offset, start), end)
+    return offsets

@@ -1,0 +1,205 @@
+"""Appends records to a topic: chooses their partitions, builds batches, and splits those that are too large."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from klamm.client.operation import ANY_BROKER, TIMEOUT_MS, Backoff, Offload, Operation, Send, TopicPartition, check
+from klamm.client.routing import COORDINATOR_MOVED, LEADER_MOVED, NO_RESPONSE, ForLeaders, find_topic, send_to_leaders
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
+from klamm.kproto.messages.produce import ProduceRequest
+from klamm.kproto.murmur2 import murmur2
+from klamm.kproto.records import NO_SEQUENCE, Headers, Record, add_sequence, build_batch
+
+_BY_NAME: Final = 12
+"""The last version of Produce with names of topics instead of ids."""
+_BATCH_BYTES: Final = 256 * 1024
+_BATCH_RECORDS: Final = 500
+"""A batch is encoded in one step, unless a single record is larger."""
+_REQUEST_BYTES: Final = 4 * 1024 * 1024
+_RECORD_BYTES, _HEADER_BYTES = 20, 50
+"""What a record and a header count in addition to their data."""
+_RECORDS_PER_STEP: Final = 200
+_HASHED_BYTES_PER_STEP: Final = 8192
+_TOO_LARGE: Final = frozenset({errors.MESSAGE_TOO_LARGE, errors.RECORD_LIST_TOO_LARGE})
+_FORGOTTEN: Final = frozenset({errors.UNKNOWN_PRODUCER_ID, errors.OUT_OF_ORDER_SEQUENCE_NUMBER})
+"""The broker has dropped the state of an idempotent producer, as after the deletion of its records."""
+
+
+class NewRecord(NamedTuple):
+    """`partition` None: that of the key. `timestamp_ms` None: now."""
+
+    partition: int | None
+    key: bytes | None
+    value: bytes | None
+    headers: Headers = ()
+    timestamp_ms: int | None = None
+
+
+class Appended(NamedTuple):
+    partition: int
+    offset: int
+    timestamp_ms: int
+
+
+Results = list[Appended | KafkaError]
+"""In the order of the records."""
+
+
+class _Batch:
+    """The next records of one partition, with their numbers among all records."""
+
+    def __init__(self) -> None:
+        self.numbers: list[int] = []
+        self.rows: list[Record] = []
+        self.size = 0
+
+    def add(self, number: int, record: Record, size: int) -> None:
+        self.numbers.append(number)
+        self.rows.append(record._replace(offset=len(self.rows)))
+        self.size += size
+
+    def halves(self) -> list[_Batch]:
+        halves = [_Batch(), _Batch()]
+        for position, (number, record) in enumerate(zip(self.numbers, self.rows, strict=True)):
+            halves[position >= len(self.rows) // 2].add(number, record, _size(record))
+        return halves
+
+
+class Producer:
+    """Appends to one topic, with one batch of each partition in flight, so that the order stays.
+
+    Records without key and partition of one call go to the same partition, as with Kafka's producer; those of the next
+    call to the next. `first_partition` is any number, and chooses the first.
+    """
+
+    def __init__(self, topic: str, first_partition: int, *, acks: int = -1, compression: int = 0) -> None:
+        self._topic, self._acks, self._compression = topic, acks, compression
+        self._any_partition = first_partition
+        self._producer_id = self._epoch = -1
+        self._sequences: dict[TopicPartition, int] = {}
+
+    def make_idempotent(self) -> Operation[None]:
+        """Have brokers drop repeated batches, so that a batch without a response can be sent again.
+
+        If the cluster refuses this, the producer works without it.
+        """
+        self._producer_id = self._epoch = -1
+        self._sequences.clear()
+        backoff = Backoff()
+        while self._producer_id < 0:
+            try:
+                request = InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=TIMEOUT_MS)
+                response = yield Send(ANY_BROKER, request)
+                check(response)
+                self._producer_id, self._epoch = response.producer_id, response.producer_epoch
+            except KafkaError as error:
+                if error.code not in COORDINATOR_MOVED or not (yield backoff):
+                    return
+
+    def produce(self, records: Sequence[NewRecord], now_ms: int) -> Operation[Results]:
+        """Append records. Raises KafkaError if the topic does not exist; other errors are results."""
+        queues = yield from self._batches(records, now_ms)
+        results: Results = [KafkaError(errors.UNKNOWN_SERVER_ERROR)] * len(records)
+        while queues:
+            batches, size = {}, 0
+            for partition, queue in queues.items():
+                batches[partition] = queue.popleft()
+                if (size := size + batches[partition].size) >= _REQUEST_BYTES:
+                    break
+            needs_new_id = False
+            for partition, row in (yield from self._append(batches)).items():
+                needs_new_id |= self._settle(partition, batches[partition], row, queues[partition], results)
+                yield
+            if needs_new_id and self._producer_id >= 0:
+                yield from self.make_idempotent()
+            queues = {partition: queue for partition, queue in queues.items() if queue}
+        return results
+
+    def _settle(
+        self, partition: TopicPartition, batch: _Batch, row: Any, queue: deque[_Batch], results: Results
+    ) -> bool:
+        """Set the results of a batch, or queue it again. Returns whether the next sequence number is unknown."""
+        if not isinstance(row, KafkaError):
+            self._sequences[partition] = add_sequence(self._sequences.get(partition, 0), len(batch.rows))
+            for number, record in zip(batch.numbers, batch.rows, strict=True):
+                timestamp_ms = record.timestamp if row.log_append_time_ms < 0 else row.log_append_time_ms
+                results[number] = Appended(partition[1], row.base_offset + record.offset, timestamp_ms)
+            return False
+        if row.code in _TOO_LARGE and len(batch.rows) > 1:  # each record may still be allowed
+            queue.extendleft(reversed(batch.halves()))
+        elif row.code in _FORGOTTEN and partition in self._sequences:
+            queue.appendleft(batch)
+        else:
+            numbers = batch.numbers
+            while queue and row.code in LEADER_MOVED | NO_RESPONSE:  # each would wait as long again
+                numbers += queue.pop().numbers
+            for number in numbers:
+                results[number] = row
+        return row.code not in _TOO_LARGE
+
+    def _batches(self, records: Sequence[NewRecord], now_ms: int) -> Operation[dict[TopicPartition, deque[_Batch]]]:
+        leaders = (yield from find_topic(self._topic)).leaders
+        available = [index for index, leader in leaders.items() if leader >= 0] or list(leaders)
+        any_partition = available[self._any_partition % len(available)]
+        self._any_partition += 1
+        queues: dict[TopicPartition, deque[_Batch]] = {}
+        hashed = 0
+        for number, (index, key, value, headers, timestamp_ms) in enumerate(records):
+            if index is None and key is not None:
+                key_hash = murmur2(key) if len(key) < _HASHED_BYTES_PER_STEP else (yield Offload(partial(murmur2, key)))
+                index, hashed = (key_hash & 0x7FFFFFFF) % len(leaders), hashed + len(key)
+            partition = self._topic, any_partition if index is None else index
+            record = Record(0, now_ms if timestamp_ms is None else timestamp_ms, key, value, headers)
+            queue, size = queues.setdefault(partition, deque()), _size(record)
+            if not queue or queue[-1].size + size > _BATCH_BYTES or len(queue[-1].rows) == _BATCH_RECORDS:
+                queue.append(_Batch())
+            queue[-1].add(number, record, size)
+            if hashed >= _HASHED_BYTES_PER_STEP or not (number + 1) % _RECORDS_PER_STEP:
+                hashed = 0
+                yield
+        return queues
+
+    def _append(self, batches: dict[TopicPartition, _Batch]) -> Operation[dict[TopicPartition, Any]]:
+        """Append one batch to each of several partitions."""
+        is_idempotent = self._producer_id >= 0
+        encoded = {}
+        for partition, batch in batches.items():
+            sequence = self._sequences.get(partition, 0) if is_idempotent else NO_SEQUENCE
+            encode = partial(self._encode, batch.rows, sequence)
+            encoded[partition] = encode() if batch.size <= _BATCH_BYTES else (yield Offload(encode))
+            yield
+        topic = ProduceRequest.TopicProduceData
+        plan = ForLeaders(
+            lambda partition: topic.PartitionProduceData(index=partition[1], records=encoded[partition]),
+            lambda rows: ProduceRequest(
+                acks=self._acks,
+                timeout_ms=TIMEOUT_MS,
+                topic_data=[topic(name=self._topic, partition_data=rows[self._topic])],
+            ),
+            lambda response: (((self._topic, row.index), row) for row in response.responses[0].partition_responses),
+            _BY_NAME,
+        )
+        retried = LEADER_MOVED | NO_RESPONSE if is_idempotent else LEADER_MOVED
+        return (yield from send_to_leaders(batches, plan, retried))
+
+    def _encode(self, rows: list[Record], sequence: int) -> memoryview:
+        """The batch is writable: a broker in this process sets its offset in place."""
+        batch = build_batch(
+            rows,
+            compression=self._compression,
+            producer_id=self._producer_id,
+            producer_epoch=self._epoch,
+            base_sequence=sequence,
+        )
+        return memoryview(bytearray(batch))
+
+
+def _size(record: Record) -> int:
+    headers = sum(len(name) + len(value or b"") + _HEADER_BYTES for name, value in record.headers)
+    return len(record.key or b"") + len(record.value or b"") + headers + _RECORD_BYTES

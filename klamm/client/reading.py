@@ -1,0 +1,246 @@
+"""Reads records: `Reader` as a consumer sees them, `fetch_marked` all of them with the state of their transactions."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from klamm.client.offsets import EARLIEST, list_offsets
+from klamm.client.operation import Backoff, FindLeaders, Offload, Operation, TopicPartition
+from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, ForLeaders, is_retried, send_once, send_to_leaders
+from klamm.kproto import errors, records
+from klamm.kproto.compression import DecompressedTooLarge
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.fetch import FetchRequest
+from klamm.kproto.record_encoding import decode_records
+from klamm.kproto.records import Batch, Record
+
+ABORTED, PENDING = "aborted", "pending"
+"""States of a transaction that is not known to be committed."""
+_BY_NAME: Final = 12
+"""The last version of Fetch with names of topics instead of ids."""
+_FETCH_BYTES: Final = 1024 * 1024
+_SMALL_BYTES: Final = 1024 * 1024
+"""Batches that decompress to more are opened outside the event loop."""
+_BATCH_BYTES_MAX: Final = 256 * 1024 * 1024
+_STEP_BYTES: Final = 32768
+_RECORD_BYTES: Final = 650
+"""What a record costs in addition to its data: a step has up to 50 records."""
+
+
+class RecordPace:
+    """Ends steps after some work, whatever the size of the records: `if pace.is_over(record): yield` after each."""
+
+    __slots__ = ("_left",)
+
+    def __init__(self) -> None:
+        self._left = _STEP_BYTES
+
+    def is_over(self, record: Record) -> bool:
+        self._left -= len(record.key or b"") + len(record.value or b"") + _RECORD_BYTES * (1 + len(record.headers) // 8)
+        if self._left > 0:
+            return False
+        self._left = _STEP_BYTES
+        return True
+
+
+class Fetched(NamedTuple):
+    """Whole batches of a partition. `is_stable`: they are before its first open transaction."""
+
+    data: bytes = b""
+    aborted_transactions: Sequence[Any] = ()
+    is_stable: bool = True
+
+    def batches(self) -> Iterator[tuple[Batch, str | None]]:
+        """Each batch with ABORTED, PENDING or None. Raises CorruptBatch."""
+        later = sorted(self.aborted_transactions, key=lambda each: -each.first_offset)
+        aborted: set[int] = set()
+        for batch in records.batches(self.data):
+            while later and later[-1].first_offset <= batch.last_offset:
+                aborted.add(later.pop().producer_id)
+            if batch.is_control:
+                aborted.discard(batch.producer_id)
+            if not batch.is_transactional:
+                yield batch, None
+            else:
+                yield batch, ABORTED if batch.producer_id in aborted else None if self.is_stable else PENDING
+
+
+def open_batch(batch: Batch) -> Operation[Iterator[Record]]:
+    """The records, decoded while they are read. Raises CompressionError, and the iterator CorruptBatch."""
+    if batch.magic != records.MAGIC:
+        rows: list[Record] = yield Offload(lambda: list(records.iter_records(batch, _BATCH_BYTES_MAX)))
+        return iter(rows)
+    try:
+        data = records.payload(batch, _SMALL_BYTES)
+    except DecompressedTooLarge:
+        data = yield Offload(partial(records.payload, batch, _BATCH_BYTES_MAX))
+    append_time = batch.max_timestamp if batch.is_log_append_time else None
+    return decode_records(data, batch.count, batch.base_offset, batch.base_timestamp, append_time, batch.base_sequence)
+
+
+def fetch_marked(partition: TopicPartition, offset: int, max_bytes: int) -> Operation[Fetched]:
+    """The batches from the one with `offset` on, at least one; none outside the log. Does not wait for records.
+
+    Brokers list aborted transactions only for read_committed, which ends at the first open one. So what comes after
+    that takes a second request.
+    """
+    for is_committed in (True, False):
+        plan = _plan({partition: offset}, 0, max_bytes, is_committed)
+        row = (yield from send_to_leaders([partition], plan)).get(partition)
+        if row is None or (isinstance(row, KafkaError) and row.code == errors.OFFSET_OUT_OF_RANGE):
+            break
+        if isinstance(row, KafkaError):
+            raise row
+        if row.records or row.high_watermark <= offset:
+            return _fetched(row, is_committed)
+    return Fetched()
+
+
+def _plan(offsets: Mapping[TopicPartition, int], wait_ms: int, max_bytes: int, is_committed: bool) -> ForLeaders:
+    topic = FetchRequest.FetchTopic
+    return ForLeaders(
+        lambda partition: topic.FetchPartition(
+            partition=partition[1], fetch_offset=offsets[partition], partition_max_bytes=max_bytes
+        ),
+        lambda rows: FetchRequest(
+            max_wait_ms=wait_ms,
+            min_bytes=1,
+            max_bytes=max_bytes,
+            isolation_level=int(is_committed),
+            topics=[topic(topic=name, partitions=rows[name]) for name in rows],
+        ),
+        lambda response: (((t.topic, row.partition_index), row) for t in response.responses for row in t.partitions),
+        _BY_NAME,
+    )
+
+
+def _fetched(row: Any, is_committed: bool) -> Fetched:
+    """Copies the records: a broker in this process returns views of its files."""
+    return Fetched(bytes(row.records or b""), row.aborted_transactions or (), is_committed)
+
+
+class Consumed(NamedTuple):
+    partition: TopicPartition
+    record: Record
+    is_log_append_time: bool
+
+
+class Reader:
+    """Reads partitions from their `positions` on, up to `ends` or as records come. Control records are skipped.
+
+    `positions` always has the offsets after what `read` has returned. `is_committed`: aborted records are skipped, and
+    open transactions awaited. `reset`: where to continue if a position is outside the log, EARLIEST or LATEST.
+    """
+
+    def __init__(
+        self,
+        positions: Mapping[TopicPartition, int],
+        ends: Mapping[TopicPartition, int] | None = None,
+        *,
+        is_committed: bool = False,
+        reset: int = EARLIEST,
+    ) -> None:
+        self.positions = dict(positions)
+        self._ends = ends
+        self._is_committed, self._reset = is_committed, reset
+        self._unfinished = dict.fromkeys(one for one in positions if ends is None or positions[one] < ends[one])
+        """In the order of the next request: partitions that had records come last, so that none is starved."""
+        self._topic_ids: dict[str, bytes] = {}
+        self._batches: deque[tuple[TopicPartition, Iterator[tuple[Batch, str | None]]]] = deque()
+        self._open: tuple[TopicPartition, Batch, Iterator[Record]] | None = None
+        self._had_records = True
+        self._backoff = Backoff()
+
+    @property
+    def is_done(self) -> bool:
+        """Whether all partitions are at their `ends`."""
+        return self._ends is not None and not self._unfinished
+
+    def read(self, wait_ms: int, limit: int | None = None) -> Operation[list[Consumed]]:
+        """The next records: as many as one step can handle, at most `limit`, and maybe none.
+
+        Raises KafkaError, also if a topic was deleted or a batch is damaged.
+        """
+        if self._open is None and not self._batches:
+            yield from self._fetch(wait_ms)
+        consumed: list[Consumed] = []
+        pace = RecordPace()
+        while self._open is not None or (yield from self._open_next()):
+            assert self._open is not None
+            partition, batch, rest = self._open
+            for record in rest:
+                if record.offset >= self.positions[partition] and partition in self._unfinished:
+                    if self._ends is None or record.offset < self._ends[partition]:
+                        consumed.append(Consumed(partition, record, batch.is_log_append_time))
+                    self._advance(partition, record.offset + 1)
+                if pace.is_over(record) or len(consumed) == limit:
+                    if consumed:
+                        return consumed
+                    yield
+            self._advance(partition, batch.next_offset)
+            self._open = None
+        return consumed
+
+    def _advance(self, partition: TopicPartition, offset: int) -> None:
+        if self._ends is not None and offset >= self._ends[partition]:
+            offset = self._ends[partition]
+            self._unfinished.pop(partition, None)
+        self.positions[partition] = max(self.positions[partition], offset)
+
+    def _open_next(self) -> Operation[bool]:
+        """Open the next fetched batch with records for the caller, if there is one."""
+        while self._batches:
+            partition, batches = self._batches[0]
+            for batch, state in batches if partition in self._unfinished else ():
+                if not batch.is_control and state != ABORTED:
+                    self._open = partition, batch, (yield from open_batch(batch))
+                    return True
+                self._advance(partition, batch.next_offset)
+                yield
+            self._batches.popleft()
+        return False
+
+    def _fetch(self, wait_ms: int) -> Operation[None]:
+        yield from self._check_topics()
+        # A response waits for those of the other leaders: an idle one must not slow down a busy one.
+        wait_ms = 0 if self._had_records else wait_ms
+        plan = _plan(self.positions, wait_ms, _FETCH_BYTES, self._is_committed)
+        results = yield from send_once(list(self._unfinished), plan)
+        moved, outside = None, []
+        for partition, row in results.items():
+            if is_retried(row, LEADER_MOVED | NO_RESPONSE):
+                moved = row
+            elif isinstance(row, KafkaError):
+                if row.code != errors.OFFSET_OUT_OF_RANGE:
+                    raise row
+                outside.append(partition)
+            elif row.records:
+                self._batches.append((partition, _fetched(row, self._is_committed).batches()))
+                self._unfinished[partition] = self._unfinished.pop(partition)
+        self._had_records = bool(self._batches)
+        for partition, reset in (yield from list_offsets(outside, self._reset)).items() if outside else ():
+            self.positions[partition] = 0
+            self._advance(partition, reset.offset)
+        if moved is None:
+            self._backoff = Backoff()
+            if self._ends is not None and wait_ms and not self._had_records and not outside:
+                for partition in results:  # for example after a truncation by a new leader: the end does not come
+                    del self._unfinished[partition]
+        elif not (yield self._backoff):
+            if self._ends is not None or moved.code != errors.LEADER_NOT_AVAILABLE:
+                raise moved
+            self._backoff = Backoff()  # a reader without an end also waits for a leader without an end
+
+    def _check_topics(self) -> Operation[None]:
+        """Positions mean nothing in a new topic with the same name."""
+        topics = yield FindLeaders(list(dict.fromkeys(name for name, _ in self._unfinished)))
+        for name, topic in topics.items():
+            if isinstance(topic, KafkaError):
+                is_deleted = topic.code == errors.UNKNOWN_TOPIC_OR_PARTITION
+            else:
+                is_deleted = self._topic_ids.setdefault(name, topic.topic_id) != topic.topic_id
+            if is_deleted:
+                raise KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION, f"topic {name} was deleted")

@@ -1,0 +1,210 @@
+"""Sends requests to leaders, coordinators and the controller, and again when these have moved."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+
+from klamm.client.operation import (
+    ANY_BROKER,
+    CONTROLLER,
+    Backoff,
+    FindCoordinator,
+    FindLeaders,
+    Operation,
+    Send,
+    TopicLeaders,
+    TopicPartition,
+    check,
+    error_of,
+)
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.metadata import MetadataRequest
+
+if TYPE_CHECKING:
+    from klamm.kproto.schema import Message
+
+T = TypeVar("T")
+
+LEADER_MOVED: Final = frozenset(
+    {
+        errors.UNKNOWN_TOPIC_OR_PARTITION,
+        errors.LEADER_NOT_AVAILABLE,
+        errors.NOT_LEADER_OR_FOLLOWER,
+        errors.BROKER_NOT_AVAILABLE,
+        errors.REPLICA_NOT_AVAILABLE,
+        errors.FENCED_LEADER_EPOCH,
+        errors.UNKNOWN_LEADER_EPOCH,
+        errors.KAFKA_STORAGE_ERROR,
+        errors.OFFSET_NOT_AVAILABLE,
+    }
+)
+"""The broker does not lead the partition, or not yet. Another attempt after a new lookup may succeed."""
+COORDINATOR_MOVED: Final = frozenset(
+    {
+        errors.NOT_COORDINATOR,
+        errors.COORDINATOR_NOT_AVAILABLE,
+        errors.COORDINATOR_LOAD_IN_PROGRESS,
+        errors.BROKER_NOT_AVAILABLE,
+    }
+)
+NO_RESPONSE: Final = frozenset({errors.NETWORK_EXCEPTION, errors.REQUEST_TIMED_OUT})
+"""The request may have had its effect. It is only sent again if a repetition changes nothing."""
+_PARTITIONS_PER_STEP: Final = 250
+
+
+class NoSuchPartition(KafkaError):
+    """The metadata lacks a topic or partition. Unlike the same code from a former leader, this is not retried."""
+
+    def __init__(self, topic: str, index: int | None = None) -> None:
+        reason = "does not exist" if index is None else f"has no partition {index}"
+        super().__init__(errors.UNKNOWN_TOPIC_OR_PARTITION, f"topic {topic} {reason}")
+
+
+class ForLeaders(NamedTuple):
+    """A request about partitions, of which each leader gets its share.
+
+    `row` builds the part for a partition, `request` the whole from topic -> rows, and `results` takes a response apart.
+    """
+
+    row: Callable[[TopicPartition], Any]
+    request: Callable[[dict[str, list[Any]]], Message]
+    results: Callable[[Any], Iterable[tuple[TopicPartition, Any]]]
+    newest: int | None = None
+
+
+def send_to_leaders(
+    partitions: Collection[TopicPartition], plan: ForLeaders, retried: Collection[int] = LEADER_MOVED | NO_RESPONSE
+) -> Operation[dict[TopicPartition, Any]]:
+    """Partition -> its part of a response, or its KafkaError. Partitions with an error in `retried` are sent again."""
+    results: dict[TopicPartition, Any] = {}
+    backoff = Backoff()
+    while True:
+        latest = yield from send_once(partitions, plan)
+        results |= latest
+        partitions = [partition for partition, result in latest.items() if is_retried(result, retried)]
+        if not partitions or not (yield backoff):
+            return results
+
+
+def is_retried(result: Any, retried: Collection[int]) -> bool:
+    return isinstance(result, KafkaError) and result.code in retried and not isinstance(result, NoSuchPartition)
+
+
+def send_once(partitions: Collection[TopicPartition], plan: ForLeaders) -> Operation[dict[TopicPartition, Any]]:
+    """One attempt of `send_to_leaders`, with all leaders at the same time."""
+    topics = yield FindLeaders(list(dict.fromkeys(name for name, _ in partitions)))
+    results: dict[TopicPartition, Any] = {}
+    led: dict[int, list[TopicPartition]] = {}
+    rows: dict[int, dict[str, list[Any]]] = {}
+    for number, partition in enumerate(partitions, 1):
+        leader = _leader(topics[partition[0]], *partition)
+        if isinstance(leader, KafkaError):
+            results[partition] = leader
+        else:
+            led.setdefault(leader, []).append(partition)
+            rows.setdefault(leader, {}).setdefault(partition[0], []).append(plan.row(partition))
+        if not number % _PARTITIONS_PER_STEP:
+            yield
+    responses = (yield [Send(leader, plan.request(rows[leader]), plan.newest) for leader in led]) if led else []
+    for sent, response in zip(led.values(), responses, strict=True):
+        if getattr(response, "error_code", errors.NONE):
+            results |= dict.fromkeys(sent, error_of(response))
+        elif isinstance(response, KafkaError):
+            results |= dict.fromkeys(sent, response)
+        else:
+            for number, (partition, row) in enumerate(plan.results(response), 1):
+                results[partition] = error_of(row) if row.error_code else row
+                if not number % _PARTITIONS_PER_STEP:
+                    yield
+    return results
+
+
+def _leader(topic: TopicLeaders | KafkaError, name: str, index: int) -> int | KafkaError:
+    if isinstance(topic, KafkaError):
+        return NoSuchPartition(name) if topic.code == errors.UNKNOWN_TOPIC_OR_PARTITION else topic
+    leader = topic.leaders.get(index)
+    if leader is None:
+        return NoSuchPartition(name, index)
+    return leader if leader >= 0 else KafkaError(errors.LEADER_NOT_AVAILABLE, f"{name}-{index} has no leader")
+
+
+def checked(results: dict[TopicPartition, T | KafkaError]) -> dict[TopicPartition, T]:
+    """Raise the first error among the results of partitions."""
+    for result in results.values():
+        if isinstance(result, KafkaError):
+            raise result
+    return results  # type: ignore[return-value]
+
+
+def find_topic(name: str, *, is_creating: bool = False) -> Operation[TopicLeaders]:
+    """The partitions of a topic. `is_creating`: the broker may create it; waits until it exists."""
+    backoff = Backoff()
+    while True:
+        topic: TopicLeaders | KafkaError = (yield FindLeaders([name], is_creating))[name]
+        if not isinstance(topic, KafkaError):
+            return topic
+        is_unknown = topic.code == errors.UNKNOWN_TOPIC_OR_PARTITION
+        is_final = not is_creating if is_unknown else topic.code not in LEADER_MOVED | NO_RESPONSE
+        if is_final or not (yield backoff):
+            raise NoSuchPartition(name) if is_unknown else topic
+
+
+def partitions_of(
+    topics: Iterable[str], indexes: Collection[int] = (), *, is_creating: bool = False
+) -> Operation[list[TopicPartition]]:
+    """The partitions of topics: all, or those with `indexes`, which must exist."""
+    partitions = []
+    for name in topics:
+        leaders = (yield from find_topic(name, is_creating=is_creating)).leaders
+        for index in indexes:
+            if index not in leaders:
+                raise NoSuchPartition(name, index)
+        partitions += [(name, index) for index in sorted(set(indexes or leaders))]
+    return partitions
+
+
+def by_topic(rows: Mapping[TopicPartition, T]) -> dict[str, list[T]]:
+    """The rows of partitions, as requests group them."""
+    topics: dict[str, list[T]] = {}
+    for (name, _), row in rows.items():
+        topics.setdefault(name, []).append(row)
+    return topics
+
+
+def send_to_coordinator(
+    group_id: str,
+    request: Message,
+    parts: Callable[[Any], Iterable[Any]] = lambda response: [response],
+    newest: int | None = None,
+    *,
+    is_creating: bool = False,
+) -> Operation[Any]:
+    """The response of a group's coordinator. Raises the first error among its `parts`."""
+    backoff = Backoff()
+    while True:
+        try:
+            response = yield Send((yield FindCoordinator(group_id, is_creating)), request, newest)
+            check(*parts(response))
+            return response
+        except KafkaError as error:
+            if error.code not in COORDINATOR_MOVED | NO_RESPONSE or not (yield backoff):
+                raise
+
+
+def send_to_controller(
+    request: Message, parts: Callable[[Any], Iterable[Any]], newest: int | None = None
+) -> Operation[list[Any]]:
+    """The `parts` of the controller's response, with their errors.
+
+    A KRaft broker forwards the request. Brokers of older clusters refuse it with NOT_CONTROLLER, and it is sent again
+    to the controller that the metadata names.
+    """
+    destination, backoff = CONTROLLER, Backoff()
+    while True:
+        results = list(parts((yield Send(destination, request, newest))))
+        if all(result.error_code != errors.NOT_CONTROLLER for result in results) or not (yield backoff):
+            return results
+        controller_id = (yield Send(ANY_BROKER, MetadataRequest(topics=[]))).controller_id
+        destination = controller_id if controller_id >= 0 else CONTROLLER

@@ -1,0 +1,238 @@
+"""Lists, describes, creates, extends, empties and deletes topics."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from klamm.client.configs import TOPIC, TOPIC_SOURCE, alter_configs, describe_configs
+from klamm.client.operation import (
+    ANY_BROKER,
+    TIMEOUT_MS,
+    Backoff,
+    FindLeaders,
+    Operation,
+    Send,
+    TopicPartition,
+    check,
+    error_of,
+)
+from klamm.client.routing import (
+    LEADER_MOVED,
+    NO_RESPONSE,
+    ForLeaders,
+    NoSuchPartition,
+    checked,
+    partitions_of,
+    send_to_controller,
+    send_to_leaders,
+)
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.create_partitions import CreatePartitionsRequest
+from klamm.kproto.messages.create_topics import CreateTopicsRequest
+from klamm.kproto.messages.delete_records import DeleteRecordsRequest
+from klamm.kproto.messages.delete_topics import DeleteTopicsRequest
+from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest
+from klamm.kproto.messages.describe_topic_partitions import DescribeTopicPartitionsRequest
+from klamm.kproto.messages.metadata import MetadataRequest
+from klamm.kproto.uuids import uuid_text
+
+_DELETE_BY_NAME: Final = 5
+"""The last version of DeleteTopics with a list of names. Version 6 adds only ids."""
+_POLICY: Final = "cleanup.policy"
+_TO_THE_END: Final = -1
+
+
+@dataclass
+class Partition:
+    """`leader_id` is -1 without a leader. The eligible leader replicas (KIP-966) are None if they are not known."""
+
+    index: int
+    leader_id: int
+    leader_epoch: int
+    replicas: list[int]
+    isr: list[int]
+    offline: list[int]
+    eligible: list[int] | None = None
+    last_known_eligible: list[int] | None = None
+
+
+@dataclass
+class Topic:
+    """`config` has the settings of the topic itself, without defaults; None if it was not requested."""
+
+    name: str
+    topic_id: str
+    is_internal: bool
+    partitions: list[Partition] = field(default_factory=list)
+    config: dict[str, str | None] | None = None
+
+    @property
+    def replication_factor(self) -> int:
+        return len(self.partitions[0].replicas) if self.partitions else 0
+
+
+def list_topics(names: Iterable[str] | None = None) -> Operation[list[Topic]]:
+    """These topics, which must exist; without names all topics, sorted by name."""
+    rows = None if names is None else [MetadataRequest.MetadataRequestTopic(name=name) for name in names]
+    response = yield Send(ANY_BROKER, MetadataRequest(topics=rows, allow_auto_topic_creation=False))
+    if names is None:
+        return sorted(map(_topic, response.topics), key=lambda topic: topic.name)
+    for row in response.topics:
+        if row.error_code == errors.UNKNOWN_TOPIC_OR_PARTITION:
+            raise NoSuchPartition(row.name)
+        if row.error_code not in (errors.NONE, errors.LEADER_NOT_AVAILABLE):
+            raise KafkaError(row.error_code, f"topic {row.name} is refused: {error_of(row).message}")
+    return [_topic(row) for row in response.topics]
+
+
+def list_with_eligible(names: Iterable[str] = ()) -> Operation[list[Topic]]:
+    """These topics, or all, with their eligible leader replicas. Brokers before Kafka 3.8 raise UNSUPPORTED_VERSION."""
+    request_class = DescribeTopicPartitionsRequest
+    request = request_class(topics=[request_class.TopicRequest(name=name) for name in sorted(names)])
+    topics: dict[str, Topic] = {}
+    while True:
+        response = yield Send(ANY_BROKER, request)
+        for row in response.topics:
+            page = _topic(row)
+            if page is not (topic := topics.setdefault(page.name, page)):
+                topic.partitions += page.partitions
+        cursor = response.next_cursor
+        if cursor is None:
+            return list(topics.values())
+        request.cursor = request_class.Cursor(topic_name=cursor.topic_name, partition_index=cursor.partition_index)
+
+
+def _topic(row: Any) -> Topic:
+    """From a response to Metadata or DescribeTopicPartitions."""
+    partitions = []
+    for one in sorted(row.partitions, key=lambda one: one.partition_index):
+        replicas = list(one.replica_nodes), list(one.isr_nodes), list(one.offline_replicas)
+        partition = Partition(one.partition_index, one.leader_id, one.leader_epoch, *replicas)
+        if hasattr(one, "eligible_leader_replicas"):
+            partition.eligible = list(one.eligible_leader_replicas or ())
+            partition.last_known_eligible = list(one.last_known_elr or ())
+        partitions.append(partition)
+    return Topic(row.name or uuid_text(row.topic_id), uuid_text(row.topic_id), row.is_internal, partitions)
+
+
+def add_config(topics: Iterable[Topic]) -> Operation[None]:
+    """Fill in the settings of topics."""
+    by_name = {topic.name: topic for topic in topics}
+    for name, settings in (yield from describe_configs(TOPIC, by_name)).items():
+        by_name[name].config = {row.name: row.value for row in settings if row.config_source == TOPIC_SOURCE}
+
+
+def log_sizes(broker_id: int) -> Operation[dict[TopicPartition, int]]:
+    """The bytes of each replica on a broker."""
+    sizes: dict[TopicPartition, int] = {}
+    for directory in (yield Send(broker_id, DescribeLogDirsRequest(topics=None))).results:
+        for topic in directory.topics:
+            sizes |= {(topic.name, row.partition_index): row.partition_size for row in topic.partitions}
+            yield
+    return sizes
+
+
+def create_topic(
+    name: str,
+    *,
+    partitions: int = -1,
+    replication_factor: int = -1,
+    config: Iterable[tuple[str, str | None]] = (),
+    assignments: Iterable[tuple[int, Sequence[int]]] = (),
+    validate_only: bool = False,
+    timeout_ms: int = TIMEOUT_MS,
+) -> Operation[tuple[int, int]]:
+    """Create a topic. -1 means the broker's default; `assignments` are partitions with their replicas.
+
+    Returns the numbers of partitions and replicas, which brokers before Kafka 2.4 give as -1.
+    """
+    topic = CreateTopicsRequest.CreatableTopic
+    row = topic(
+        name=name,
+        num_partitions=partitions,
+        replication_factor=replication_factor,
+        assignments=[
+            topic.CreatableReplicaAssignment(partition_index=index, broker_ids=list(replicas))
+            for index, replicas in assignments
+        ],
+        configs=[topic.CreatableTopicConfig(name=key, value=value) for key, value in config],
+    )
+    request = CreateTopicsRequest(topics=[row], timeout_ms=timeout_ms, validate_only=validate_only)
+    (result,) = yield from send_to_controller(request, lambda response: response.topics)
+    check(result)
+    return result.num_partitions, result.replication_factor
+
+
+def add_partitions(name: str, count: int, assignments: Sequence[Sequence[int]] = ()) -> Operation[None]:
+    """Add partitions to a topic up to `count`. `assignments`: the replicas of each new one."""
+    topic = CreatePartitionsRequest.CreatePartitionsTopic
+    rows = [topic.CreatePartitionsAssignment(broker_ids=list(replicas)) for replicas in assignments]
+    request = CreatePartitionsRequest(
+        topics=[topic(name=name, count=count, assignments=rows or None)], timeout_ms=TIMEOUT_MS, validate_only=False
+    )
+    check(*(yield from send_to_controller(request, lambda response: response.results)))
+
+
+def delete_topics(names: Iterable[str], *, if_exists: bool = False, timeout_ms: int = TIMEOUT_MS) -> Operation[None]:
+    """Delete topics. Raises the first error; the others are deleted nevertheless."""
+    request = DeleteTopicsRequest(topic_names=list(names), timeout_ms=timeout_ms)
+    for result in (yield from send_to_controller(request, lambda response: response.responses, _DELETE_BY_NAME)):
+        if not (if_exists and result.error_code == errors.UNKNOWN_TOPIC_OR_PARTITION):
+            check(result)
+
+
+def await_topics(names: Sequence[str], *, partitions: int = 1) -> Operation[bool]:
+    """Wait until the metadata has the topics with at least so many partitions and their leaders; with 0, lacks them.
+
+    Brokers learn of a change one after the other. Returns False if the driver's time is over first.
+    """
+    backoff = Backoff()
+    while True:
+        topics = yield FindLeaders(names)
+        names = [name for name in names if not _has_partitions(topics[name], partitions)]
+        if not names or not (yield backoff):
+            return not names
+
+
+def _has_partitions(topic: Any, count: int) -> bool:
+    if isinstance(topic, KafkaError):
+        return not count and topic.code == errors.UNKNOWN_TOPIC_OR_PARTITION
+    return 0 < count <= len(topic.leaders) and min(topic.leaders.values()) >= 0
+
+
+def delete_records(
+    offsets: Mapping[TopicPartition, int], retried: Collection[int] = LEADER_MOVED | NO_RESPONSE
+) -> Operation[dict[TopicPartition, int]]:
+    """Delete the records before an offset in each partition. Returns where the logs start now."""
+    topic = DeleteRecordsRequest.DeleteRecordsTopic
+    plan = ForLeaders(
+        lambda partition: topic.DeleteRecordsPartition(partition_index=partition[1], offset=offsets[partition]),
+        lambda rows: DeleteRecordsRequest(
+            topics=[topic(name=name, partitions=rows[name]) for name in rows], timeout_ms=TIMEOUT_MS
+        ),
+        lambda response: (((one.name, row.partition_index), row) for one in response.topics for row in one.partitions),
+    )
+    results = checked((yield from send_to_leaders(offsets, plan, retried)))
+    return {partition: row.low_watermark for partition, row in results.items()}
+
+
+def empty_topic(name: str) -> Operation[None]:
+    """Delete all records. Kafka refuses this for compacted topics, so they get another policy for a moment."""
+    offsets = dict.fromkeys((yield from partitions_of([name])), _TO_THE_END)
+    settings = (yield from describe_configs(TOPIC, [name])).get(name, [])
+    policy = next((row for row in settings if row.name == _POLICY), None)
+    if policy is None or "delete" in (policy.value or ""):
+        yield from delete_records(offsets)
+        return
+    restored = [(_POLICY, policy.value if policy.config_source == TOPIC_SOURCE else None)]
+    yield from alter_configs(TOPIC, name, [(_POLICY, "compact,delete")])
+    try:
+        # Brokers refuse it until they know the new policy.
+        yield from delete_records(offsets, LEADER_MOVED | NO_RESPONSE | {errors.POLICY_VIOLATION})
+    except KafkaError:
+        yield from alter_configs(TOPIC, name, restored)
+        raise
+    yield from alter_configs(TOPIC, name, restored)
