@@ -32,12 +32,11 @@ from klamm.http.json_body import json_body
 from klamm.http.message import Response
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Steps
+from klamm.runtime.steps import Scope
 
 if TYPE_CHECKING:
     from klamm.console.peers import Peers
     from klamm.http.message import Handler, Request
-    from klamm.runtime.io_thread import IoThread
     from klamm.runtime.network import Network
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
@@ -55,12 +54,11 @@ class ConsoleApi:
         network: Network,
         peers: Peers,
         registry: Handler | None,
-        new_thread: Callable[[], IoThread],
     ) -> None:
         self._registry = registry
-        self._steps = Steps(lambda: broker.clock)
+        self._steps = Scope(broker.runtime.steps)
         self.cluster = cluster = Cluster(broker)
-        self._reader, self._schemas = BatchReader(new_thread), Schemas(registry)
+        self._reader, self._schemas = BatchReader(broker.runtime), Schemas(registry, broker.runtime)
         self._observer = RequestObserver(broker.listeners, broker.metadata, broker.clock)
         self._topics = topics = Topics(cluster)
         groups, connections = Groups(cluster), Connections(broker, self._observer, peers)
@@ -100,8 +98,6 @@ class ConsoleApi:
 
     def close(self) -> None:
         self._steps.close()
-        self._reader.close()
-        self._schemas.close()
         self.cluster.close()
 
     def __call__(self, request: Request) -> Response | Reply[Response]:

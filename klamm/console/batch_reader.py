@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.console.errors import ConsoleError
 from klamm.kproto import records
 from klamm.kproto.compression import CompressionError
 from klamm.kproto.record_encoding import CorruptBatch, decode_records
-from klamm.runtime.reply import Reply
-from klamm.server.replication.batch_checks import BatchChecks
 
 if TYPE_CHECKING:
     from klamm.kproto.records import Batch, Record
-    from klamm.runtime.io_thread import IoThread
+    from klamm.runtime.runtime import Runtime
     from klamm.runtime.steps import Work
 
 _SMALL_BYTES: Final = 1024 * 1024
@@ -23,14 +21,8 @@ _BYTES_MAX: Final = 256 * 1024 * 1024
 
 
 class BatchReader:
-    def __init__(self, new_thread: Callable[[], IoThread]) -> None:
-        """The thread is created for the first large batch."""
-        self._new_thread = new_thread
-        self._thread: BatchChecks | None = None
-
-    def close(self) -> None:
-        if self._thread is not None:
-            self._thread.close()
+    def __init__(self, runtime: Runtime) -> None:
+        self._runtime = runtime
 
     def records(self, batch: Batch) -> Work[Iterator[Record]]:
         """The records, decoded while they are read. Raises ConsoleError, as does the iterator."""
@@ -47,10 +39,7 @@ class BatchReader:
         return _checked(batch, found)
 
     def _decompressed(self, batch: Batch) -> Work[bytes]:
-        if self._thread is None:
-            self._thread = BatchChecks(self._new_thread())
-        reply: Reply[bytes] = Reply()
-        self._thread.submit(lambda: records.payload(batch, _BYTES_MAX), reply.resolve)
+        reply = self._runtime.in_thread(lambda: records.payload(batch, _BYTES_MAX), "console")
         try:
             return (yield reply)  # type: ignore[no-any-return]
         except CompressionError as error:

@@ -13,7 +13,7 @@ from klamm.http.streamed_body import StreamedBody
 from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
-    from klamm.runtime.steps import Steps, Work
+    from klamm.runtime.steps import Scope, Work
 
 log = logging.getLogger(__name__)
 
@@ -58,7 +58,7 @@ def _event(name: str, text: str) -> str:
     return f"event: {name}\ndata: {text}\n\n"
 
 
-def streamed(steps: Steps, write: Callable[[EventStream], Work[None]]) -> Response:
+def streamed(steps: Scope, write: Callable[[EventStream], Work[None]]) -> Response:
     """A response with the events that `write` sends. An error is the last event."""
 
     def work(stream: EventStream, body: StreamedBody) -> Work[None]:

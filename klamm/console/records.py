@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
     from klamm.console.schemas import Schemas
     from klamm.runtime.reply import Reply
-    from klamm.runtime.steps import Steps, Work
+    from klamm.runtime.steps import Scope, Work
 
 log = logging.getLogger(__name__)
 
@@ -117,7 +117,7 @@ class Records:
             },
         }
 
-    def export(self, steps: Steps, parameters: Parameters) -> Response:
+    def export(self, steps: Scope, parameters: Parameters) -> Response:
         """All records of a view as a file."""
         query = query_from(parameters, parameters.number("limit", _EXPORT_MAX, 1, _EXPORT_MAX))._replace(is_whole=True)
         kind = parameters.text("format", "csv")

@@ -15,13 +15,12 @@ from klamm.http.message import Request
 from klamm.registry.avro.kind import AvroText
 from klamm.registry.parsed import InvalidSchemaError, ParsedSchema, Referenced
 from klamm.registry.protobuf.kind import ProtobufSchema
-from klamm.runtime.io_thread import new_thread_io
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import waited
-from klamm.server.replication.batch_checks import BatchChecks
 
 if TYPE_CHECKING:
     from klamm.http.message import Handler
+    from klamm.runtime.runtime import Runtime
     from klamm.runtime.steps import Work
 
 PREFIX_BYTES: Final = 5
@@ -46,16 +45,12 @@ class SchemaCodec(NamedTuple):
 class Schemas:
     """`registry` None: there is none, so values are shown as bytes."""
 
-    def __init__(self, registry: Handler | None) -> None:
+    def __init__(self, registry: Handler | None, runtime: Runtime) -> None:
         self._registry = registry
         self._known: dict[int, SchemaCodec | None] = {}
-        self._thread: BatchChecks | None = None
+        self._runtime = runtime
         self._texts: dict[bytes, str | Exception] = {}
         """The last large values, or why they are not valid."""
-
-    def close(self) -> None:
-        if self._thread is not None:
-            self._thread.close()
 
     @property
     def has_registry(self) -> bool:
@@ -122,11 +117,7 @@ class Schemas:
         self._texts[data] = text
 
     def _on_thread(self, work: Callable[[], Any]) -> Reply[Any]:
-        if self._thread is None:
-            self._thread = BatchChecks(new_thread_io("klamm-schemas", 1))
-        reply: Reply[Any] = Reply()
-        self._thread.submit(work, reply.resolve)
-        return reply
+        return self._runtime.in_thread(work, "schemas")
 
     def _get(self, path: str) -> Work[tuple[int, Any]]:
         assert self._registry is not None

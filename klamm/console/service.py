@@ -12,7 +12,6 @@ from klamm.console.peers import Peers
 from klamm.console.remote_password import USER, RemotePassword
 from klamm.http.message import pipeline
 from klamm.kproto.uuids import uuid_text
-from klamm.runtime.io_thread import new_thread_io
 from klamm.server.http_services import HttpService
 from klamm.server.security.permissions import Operation, Resource, ResourceType
 
@@ -61,7 +60,7 @@ class ConsoleService(HttpService):
         def new_api() -> ConsoleApi:
             from klamm.console.api import ConsoleApi  # imported with the first request: the broker starts without it
 
-            return ConsoleApi(broker, network, peers, schemas, lambda: new_thread_io("klamm-console", 1))
+            return ConsoleApi(broker, network, peers, schemas)
 
         self._new_api = new_api
         self._is_remote, self._host = is_remote, broker.config.listeners.broker[0].host

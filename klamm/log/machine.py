@@ -8,14 +8,15 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Callable, Hashable, Sequence
+from functools import partial
 from itertools import islice
-from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
+from typing import Any, Final, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.clock import Clock, Timer
 from klamm.runtime.reply import Reply
-from klamm.runtime.timers import CancelTimer, SetTimer, Timers
+from klamm.runtime.timers import Timers
 
 log = logging.getLogger(__name__)
 
@@ -29,6 +30,34 @@ _EXPIRY_STEP_MS: Final = 50.0
 
 class BatchTooLargeError(KafkaError):
     """The log refused records that do not fit one batch."""
+
+
+Command: TypeAlias = "Callable[[], Decision[Any, Any]]"
+
+
+class KeyedCommand(NamedTuple):
+    """A command that gets the key of its timer, so that thousands of timers need one object."""
+
+    run: Callable[[Any], Decision[Any, Any]]
+
+
+class SetTimer(NamedTuple):
+    """Run `command` through the driver after `delay_ms`. Replaces an earlier timer with the same key."""
+
+    key: Hashable
+    delay_ms: float
+    command: Command | KeyedCommand
+
+
+class CancelTimer(NamedTuple):
+    """Cancel the timer with that key, if there is one."""
+
+    key: Hashable
+
+
+def bound(key: Hashable, command: Command | KeyedCommand) -> Command:
+    """The command of the timer with that key."""
+    return partial(command.run, key) if isinstance(command, KeyedCommand) else command
 
 
 class Decision(Generic[R, Rec]):
@@ -117,10 +146,12 @@ class Driver(Generic[Rec]):
         end_offset: int | None = None,
         applied: Callable[[], None] | None = None,
         timeout_ms: float | None = None,
+        timer_clock: Clock | None = None,
     ) -> None:
         """`end_offset`: the next offset after the records replayed into `machine`, if that is past the high watermark.
 
-        `applied` is called when the records of a batch have been applied.
+        `applied` is called when the records of a batch have been applied. `clock` is real time, for `timeout_ms`;
+        `timer_clock` is that of the machine's timers, if it is another one.
         """
         self._machine, self._log, self._clock, self._applied = machine, log, clock, applied
         self._end = log.high_watermark if end_offset is None else end_offset
@@ -132,7 +163,7 @@ class Driver(Generic[Rec]):
         self._resolved: deque[tuple[Reply[Any], Any]] = deque()
         """Replies to resolve, with their results, once no command runs."""
         self._is_resolving = False
-        self._timers = Timers(clock, self._fire)
+        self._timers = Timers(timer_clock or clock, self._fire)
         self._closed: int = errors.NONE
         self._busy = False
         log.on_commit(self._committed)
@@ -297,13 +328,13 @@ class Driver(Generic[Rec]):
     def _set_all(self, timers: Sequence[SetTimer | CancelTimer]) -> None:
         for timer in timers:
             if isinstance(timer, SetTimer):
-                self._timers.set(timer)
+                self._timers.set(*timer)
             else:
                 self._timers.cancel(timer.key)
 
-    def _fire(self, key: Hashable, command: Callable[[], Decision[Any, Any]]) -> None:
+    def _fire(self, key: Hashable, command: Command | KeyedCommand) -> None:
         if not self._closed:
             try:
-                self._run(command)
+                self._run(bound(key, command))
             except KafkaError as error:
                 log.warning("a timed command (%s) failed: %s", key, error)

@@ -14,21 +14,20 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, info
 from klamm.kproto.metadata_records import NoOpRecord
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision, Driver
+from klamm.log.machine import Decision, Driver, SetTimer
 from klamm.metadata.controller.activation import activate
 from klamm.metadata.controller.commands import Command, Commands
 from klamm.metadata.controller.controller import Controller, ControllerSettings
 from klamm.metadata.controller.requests import DECISIONS, DIRECT_DECISIONS
 from klamm.runtime.reply import Reply
-from klamm.runtime.timers import SetTimer
 
 if TYPE_CHECKING:
     from klamm.metadata.controller.config_changes import ConfigRules
     from klamm.metadata.image.cluster import ControllerRegistration
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.metadata.metadata_log import MetadataLog
-    from klamm.runtime.clock import Clock
     from klamm.runtime.entropy import Entropy
+    from klamm.runtime.runtime import Runtime
 
 R = TypeVar("R")
 
@@ -95,20 +94,20 @@ class ActiveController:
         image: MetadataImage,
         settings: ControllerSettings,
         rules: ConfigRules,
-        clock: Clock,
+        runtime: Runtime,
         entropy: Entropy,
         publish: Callable[[MetadataDelta, MetadataImage], None],
     ) -> None:
         self._log = log
         self._publish = publish
-        self._clock, self._tokens = clock, settings.tokens
+        self._clock, self._tokens = runtime.clock, settings.tokens
         self._uncommitted: deque[tuple[int, MetadataDelta, MetadataImage]] = deque()
         self._leader_log = LeaderLog(log, lambda: self.controller.state().metadata_version)
         self.controller = Controller(settings, image, rules, lambda: log.end_offset, entropy, QuorumLevel(log))
         self._driver: Driver[Message] = Driver(
-            self.controller, self._leader_log, clock, log.end_offset, applied=self._seal
+            self.controller, self._leader_log, runtime.clock, log.end_offset, applied=self._seal
         )
-        self._commands = Commands(self._driver, clock)
+        self._commands = Commands(self._driver, runtime.steps)
         self.command_times = self._commands.times
 
     def begin(self, activation: Activation, max_idle_interval_ms: float) -> Reply[None] | None:

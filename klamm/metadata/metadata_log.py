@@ -41,7 +41,6 @@ if TYPE_CHECKING:
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.metadata.raft.replica_events import Effect, Input
     from klamm.runtime.clock import Clock, Timer
-    from klamm.runtime.io_thread import Completion
 
 _logger = logging.getLogger(__name__)
 
@@ -237,15 +236,15 @@ class MetadataLog:
             return
         end_offset, truncations = self.log.next_offset, self.raft.truncations
 
-        def done(completion: Completion) -> None:
-            if (error := completion.exception()) is not None:
+        def done(error: Exception | None) -> None:
+            if error is not None:
                 self._cannot_write(error)
             else:
                 self.step(Synced(end_offset, truncations))
 
-        self.log.flush().add_done_callback(done)
+        self.log.flush().then(done)
 
-    def _cannot_write(self, error: BaseException) -> None:
+    def _cannot_write(self, error: Exception) -> None:
         if isinstance(error, TooManyOpenFiles):
             # The log directory stays online, but the log now lacks records that the core counts: the node must stop.
             self.fail(f"cannot write the metadata log: {error.message}")

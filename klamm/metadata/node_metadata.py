@@ -49,7 +49,6 @@ if TYPE_CHECKING:
     from klamm.metadata.raft.log_index import OffsetAndEpoch
     from klamm.metadata.replication import MetadataReplication
     from klamm.metadata.snapshot_file import Snapshot
-    from klamm.runtime.clock import Clock
     from klamm.runtime.entropy import Entropy
 
 _logger = logging.getLogger(__name__)
@@ -69,7 +68,6 @@ class MetadataNode:
         settings: MetadataSettings,
         log_dirs: LogDirs,
         rules: ConfigRules,
-        clock: Clock,
         entropy: Entropy,
         channels: Channels,
     ) -> None:
@@ -81,7 +79,7 @@ class MetadataNode:
         self._settings = settings
         self._log_dirs = log_dirs
         self._rules = rules
-        self._clock = clock
+        self._runtime, self._clock = log_dirs.runtime, log_dirs.runtime.clock
         self._entropy = entropy
         self._channels = channels
         self._loader = MetadataLoader()
@@ -297,7 +295,7 @@ class MetadataNode:
             self.image,
             controller_settings,
             self._rules,
-            self._clock,
+            self._runtime,
             self._entropy,
             self._loader.load_committed,
         )

@@ -105,7 +105,7 @@ class Snapshots:
             disk.protect(path)
             sizes.append(len(data))
 
-        def done(error: BaseException | None) -> None:
+        def done(error: Exception | None) -> None:
             self._is_writing = False
             if error is not None:
                 _logger.error("cannot write the metadata snapshot at offset %d: %s", image.offset, error)

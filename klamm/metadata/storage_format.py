@@ -148,7 +148,7 @@ def _format_missing(log_dirs: LogDirs, existing: MetaProperties | None, options:
         if own is not None:
             new_ids[metadata_dir.path] = own.directory_id
         voters = _first_voters(options, own, new_ids[metadata_dir.path])
-        _write_quorum(metadata_dir, voters, options, log_dirs.clock.time_ms())
+        _write_quorum(metadata_dir, voters, options, log_dirs.runtime.clock.time_ms())
     for directory in log_dirs.healthy:
         if (directory_id := new_ids.get(directory.path)) is not None:
             directory.write_meta_properties(MetaProperties(cluster_id, options.node_id, directory_id))

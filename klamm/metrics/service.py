@@ -17,7 +17,7 @@ from klamm.metrics.process_metrics import ProcessMetrics
 from klamm.metrics.rates import Rates
 from klamm.metrics.request_samples import RequestSamples
 from klamm.metrics.topic_traffic import TopicTraffic
-from klamm.runtime.steps import Steps
+from klamm.runtime.steps import Scope
 from klamm.server.http_services import HttpService
 from klamm.server.security.permissions import CLUSTER, Operation, Resource
 
@@ -48,7 +48,7 @@ class MetricsService(HttpService):
 
     def __init__(self, broker: Broker, services: Mapping[str, HttpService]) -> None:
         self._broker, self._others = broker, services
-        self._steps = Steps(lambda: broker.clock)
+        self._steps = Scope(broker.runtime.steps)
         self._rates = Rates(broker.clock)
         self._traffic = TopicTraffic(broker.replicas)
         self._samples = RequestSamples(broker.listeners, broker.request_counts, broker.clock)

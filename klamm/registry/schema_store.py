@@ -15,13 +15,13 @@ from klamm.registry.operations import Operations, Result
 from klamm.registry.records import RegistryRecord
 from klamm.registry.schemas_log import SchemasLog, load
 from klamm.registry.state import RegistryState
-from klamm.runtime.in_turns import InTurns
 from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Lane
 
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition
-    from klamm.runtime.clock import Clock, Timer
-    from klamm.runtime.io_thread import IoThread
+    from klamm.runtime.clock import Timer
+    from klamm.runtime.runtime import Runtime
 
 log = logging.getLogger(__name__)
 
@@ -59,10 +59,9 @@ class SchemaStore:
     A long command decides on a thread. No other command runs meanwhile, so the state does not change.
     """
 
-    def __init__(self, clock: Clock, new_thread: Callable[[], IoThread], cluster_id: str = "") -> None:
-        self._clock, self._new_thread, self._cluster_id = clock, new_thread, cluster_id
-        self._in_turns = InTurns(clock)
-        self._thread: IoThread | None = None
+    def __init__(self, runtime: Runtime, cluster_id: str = "") -> None:
+        self._runtime, self._clock, self._cluster_id = runtime, runtime.clock, cluster_id
+        self._lane = Lane(runtime.steps)
         self._led: _Led | None = None
         self._waiting: deque[_Waiting] = deque()
         self._is_deciding = False
@@ -81,7 +80,7 @@ class SchemaStore:
 
     def on_leadership(self, partition: CoordinatorPartition) -> None:
         self._led = _Led(partition, self._cluster_id)
-        self._in_turns.do(self._load(self._led))
+        self._lane.do(self._load(self._led))
 
     def on_resigned(self) -> None:
         """Another node is the leader. Commands wait, in case that this node becomes it again."""
@@ -95,9 +94,7 @@ class SchemaStore:
 
     def close(self) -> None:
         self.on_resigned()
-        self._in_turns.close()
-        if self._thread is not None:
-            self._thread.close()
+        self._lane.close()
         while self._waiting:
             self._waiting.popleft().reply.resolve(KafkaError(errors.NOT_COORDINATOR, "this node is stopping"))
 
@@ -113,7 +110,7 @@ class SchemaStore:
                 reads_all and len(led.state.subjects) > MANY_SUBJECTS
             )
         if not (is_long or self._waiting or self._is_deciding or led is None or led.driver is None):
-            operations, now_ms = led.operations, self._clock.time_ms()
+            operations, now_ms = led.operations, self._runtime.kafka_clock.time_ms()
             return led.driver.execute(lambda: command(operations, now_ms))
         waiting = _Waiting(command, is_long, Reply())
         self._waiting.append(waiting)
@@ -134,28 +131,25 @@ class SchemaStore:
             if waiting.is_long:
                 self._decide(waiting, led)
                 return
-            operations, now_ms = led.operations, self._clock.time_ms()
+            operations, now_ms = led.operations, self._runtime.kafka_clock.time_ms()
             self._finish(waiting, led, lambda: waiting.command(operations, now_ms))  # noqa: B023  # called at once
 
     def _decide(self, waiting: _Waiting, led: _Led) -> None:
         """Let the thread decide, then append the records here."""
-        if self._thread is None:
-            self._thread = self._new_thread()
-        decisions: list[Result] = []
-        now_ms = self._clock.time_ms()
+        now_ms = self._runtime.kafka_clock.time_ms()
         self._is_deciding = True
 
-        def decided(error: BaseException | None) -> None:
+        def decided(decision: Result | Exception) -> None:
             self._is_deciding = False
-            if error is not None:
-                waiting.reply.resolve(error if isinstance(error, Exception) else RuntimeError(str(error)))
+            if isinstance(decision, Exception):
+                waiting.reply.resolve(decision)
             elif led is not self._led:
                 waiting.reply.resolve(KafkaError(errors.NOT_COORDINATOR, "the leader of _schemas has changed"))
             else:
-                self._finish(waiting, led, lambda: decisions[0])
+                self._finish(waiting, led, lambda: decision)
             self._continue()
 
-        self._thread.submit(lambda: decisions.append(waiting.command(led.operations, now_ms)), decided)
+        self._runtime.in_thread(lambda: waiting.command(led.operations, now_ms), "registry").then(decided)
 
     def _finish(self, waiting: _Waiting, led: _Led, decide: Callable[[], Result]) -> None:
         assert led.driver is not None

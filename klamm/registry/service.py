@@ -21,7 +21,6 @@ from klamm.registry.forwarding import HERE, Forwarding
 from klamm.registry.operations import OPERATIONS
 from klamm.registry.records import TOPIC
 from klamm.registry.schema_store import SchemaStore
-from klamm.runtime.io_thread import new_thread_io
 from klamm.server.config.addresses import Address
 from klamm.server.http_services import HttpService
 from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
@@ -50,7 +49,7 @@ class _SchemasPartition(LocalCoordinatorPartition):
     """Appends outside of a request to the broker, after which nothing else would wake the waiting fetches."""
 
     def __init__(self, partition: Partition, broker: Broker) -> None:
-        super().__init__(partition, broker.clock)
+        super().__init__(partition, broker.kafka_clock)
         self._broker = broker
 
     def append(self, batch: bytes) -> tuple[int, int]:
@@ -79,7 +78,7 @@ class RegistryService(HttpService):
         self._broker, self._others = broker, others
         self._port = 0
         self._partitions = 1
-        self._store = SchemaStore(broker.clock, lambda: new_thread_io("klamm-registry", 1), broker.cluster_id)
+        self._store = SchemaStore(broker.runtime, broker.cluster_id)
         forwarding = Forwarding(
             self._primary, HttpClient(network, broker.clock, _FORWARD_MS, own_headers), broker.clock
         )

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from klamm.rest.reading import RecordReader
     from klamm.rest.schema_values import SchemaValues
     from klamm.runtime.reply import Reply
-    from klamm.runtime.steps import Steps, Work
+    from klamm.runtime.steps import Scope, Work
 
 Operation = Callable[[Call], "Work[Any]"]
 """Returns the tree of the response, or a status with it, or the whole response."""
@@ -67,7 +67,7 @@ _OPERATIONS: Final[tuple[tuple[str, str, Operation], ...]] = (
 class RestApi:
     """The handler for the HTTP server."""
 
-    def __init__(self, cluster: Cluster, schemas: SchemaValues, reader: RecordReader, steps: Steps) -> None:
+    def __init__(self, cluster: Cluster, schemas: SchemaValues, reader: RecordReader, steps: Scope) -> None:
         self._cluster, self._schemas, self._steps = cluster, schemas, steps
         self._routes: Routes[Operation] = Routes()
         for method, template, operation in _OPERATIONS:

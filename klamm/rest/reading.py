@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from math import isfinite
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -22,16 +22,14 @@ from klamm.rest.cluster import Cluster
 from klamm.rest.errors import RestError
 from klamm.rest.v3_records import parse_time
 from klamm.rest.values import as_base64
-from klamm.runtime.reply import Reply
 from klamm.server.cluster_client import EARLIEST, LATEST
-from klamm.server.replication.batch_checks import BatchChecks
 
 if TYPE_CHECKING:
     from klamm.http.streamed_body import StreamedBody
     from klamm.metadata.image.topics import TopicImage
     from klamm.rest.schema_values import SchemaValues
-    from klamm.runtime.io_thread import IoThread
-    from klamm.runtime.steps import Steps, Work
+    from klamm.runtime.runtime import Runtime
+    from klamm.runtime.steps import Scope, Work
 
 log = logging.getLogger(__name__)
 
@@ -62,13 +60,8 @@ class Query(NamedTuple):
 class RecordReader:
     """Serves all requests for records of a broker."""
 
-    def __init__(self, cluster: Cluster, steps: Steps, new_thread: Callable[[], IoThread]) -> None:
-        self._cluster, self._steps, self._new_thread = cluster, steps, new_thread
-        self._thread: BatchChecks | None = None
-
-    def close(self) -> None:
-        if self._thread is not None:
-            self._thread.close()
+    def __init__(self, cluster: Cluster, steps: Scope, runtime: Runtime) -> None:
+        self._cluster, self._steps, self._runtime = cluster, steps, runtime
 
     def respond(self, call: Call) -> Work[Response]:
         """Raises RestError and KafkaError for what is wrong with the request."""
@@ -111,10 +104,7 @@ class RecordReader:
         """The records of a batch. Compressed ones are opened on a thread, as they can be very large."""
         if not batch.compression:
             return records.iter_records(batch)
-        if self._thread is None:
-            self._thread = BatchChecks(self._new_thread())
-        reply: Reply[list[records.Record]] = Reply()
-        self._thread.submit(lambda: list(records.iter_records(batch, _BATCH_BYTES_MAX)), reply.resolve)
+        reply = self._runtime.in_thread(lambda: list(records.iter_records(batch, _BATCH_BYTES_MAX)), "rest")
         opened: list[records.Record] = yield reply
         return iter(opened)
 

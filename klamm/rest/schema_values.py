@@ -23,6 +23,7 @@ from klamm.runtime.steps import waited
 
 if TYPE_CHECKING:
     from klamm.http.message import Handler
+    from klamm.runtime.runtime import Runtime
     from klamm.runtime.steps import Work
 
 KINDS: Final = {"AVRO": "AVRO", "JSONSCHEMA": "JSON", "PROTOBUF": "PROTOBUF"}
@@ -34,11 +35,8 @@ _MISSING: Final = {"key": KEY_SCHEMA_MISSING, "value": VALUE_SCHEMA_MISSING}
 class SchemaValues:
     """`registry` None: the Schema Registry is off."""
 
-    def __init__(self, registry: Handler | None) -> None:
-        self._registry, self._schemas = registry, Schemas(registry)
-
-    def close(self) -> None:
-        self._schemas.close()
+    def __init__(self, registry: Handler | None, runtime: Runtime) -> None:
+        self._registry, self._schemas = registry, Schemas(registry, runtime)
 
     def for_request(
         self, form: str, topic: str, part: str, body: Json, *, is_used: bool, may_register: bool

@@ -10,8 +10,7 @@ from klamm.rest.api import RestApi
 from klamm.rest.cluster import Cluster
 from klamm.rest.reading import RecordReader
 from klamm.rest.schema_values import SchemaValues
-from klamm.runtime.io_thread import new_thread_io
-from klamm.runtime.steps import Steps
+from klamm.runtime.steps import Scope
 from klamm.server.http_services import HttpService
 from klamm.server.security.permissions import Operation, Resource, ResourceType
 
@@ -34,10 +33,10 @@ class RestService(HttpService):
 
     def __init__(self, broker: Broker, network: Network, registry: Handler | None) -> None:
         """`registry`: the Schema Registry of this broker, if it runs."""
-        self._steps = Steps(lambda: broker.clock)
+        self._steps = Scope(broker.runtime.steps)
         self._cluster = Cluster(broker)
-        self._reader = RecordReader(self._cluster, self._steps, lambda: new_thread_io("klamm-rest", 1))
-        self._schemas = SchemaValues(registry)
+        self._reader = RecordReader(self._cluster, self._steps, broker.runtime)
+        self._schemas = SchemaValues(registry, broker.runtime)
         self._api = RestApi(self._cluster, self._schemas, self._reader, self._steps)
 
     def needs(self, request: Request) -> Sequence[tuple[Operation, Resource]]:
@@ -53,6 +52,4 @@ class RestService(HttpService):
 
     async def stop(self) -> None:
         self._steps.close()
-        self._reader.close()
-        self._schemas.close()
         self._cluster.close()

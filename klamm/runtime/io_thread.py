@@ -9,16 +9,21 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections import deque
-from collections.abc import Callable, Generator, Hashable
+from collections.abc import Callable, Hashable
 from queue import SimpleQueue
-from typing import Any, Protocol
+from typing import Protocol
 
 Work = Callable[[], object]
-Done = Callable[[BaseException | None], None]
+Done = Callable[[Exception | None], None]
 
 
 class IoThread(Protocol):
     """Runs the jobs of each lane in the order in which they were submitted."""
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether the `done` calls of all jobs have run."""
+        ...
 
     def submit(self, work: Work, done: Done, lane: Hashable = None) -> None:
         """Run `work` off the event loop, then `done(error or None)` on it."""
@@ -47,16 +52,13 @@ def new_thread_io(name: str, threads: int) -> IoThread:
     return ThreadIo(name, post) if threads == 1 else LanesIo(name, post, threads)
 
 
-def new_inline_io(_name: str, _threads: int) -> IoThread:
-    """The `NewIo` of disks that never block."""
-    return InlineIo()
-
-
 class InlineIo:
     """No thread: `submit` runs the job and its `done`. For simulations, tests and the disk in memory."""
 
+    is_idle = True
+
     def submit(self, work: Work, done: Done, lane: Hashable = None) -> None:
-        error: BaseException | None = None
+        error: Exception | None = None
         try:
             work()
         except Exception as caught:
@@ -83,6 +85,10 @@ class DeferredIo:
 
     def __len__(self) -> int:
         return len(self._jobs)
+
+    @property
+    def is_idle(self) -> bool:
+        return not self._jobs
 
     def submit(self, work: Work, done: Done, lane: Hashable = None) -> None:
         self._jobs.append((work, done))
@@ -119,17 +125,24 @@ class _Threads:
     def __init__(self, name: str, post: Callable[[Callable[[], None]], object]) -> None:
         self._name = name
         self._post = post
-        self._finished: deque[tuple[Done, BaseException | None]] = deque()
+        self._finished: deque[tuple[Done, Exception | None]] = deque()
+        self._unfinished = 0
+        """The jobs whose `done` has not been called."""
+
+    @property
+    def is_idle(self) -> bool:
+        return not self._unfinished
 
     def _do(self, work: Work, done: Done) -> None:
         """On a thread."""
-        error: BaseException | None = None
+        error: Exception | None = None
         try:
             work()
         except Exception as caught:
             error = caught
         self._finished.append((done, error))
-        del error  # its traceback has this frame, and would keep the buffers of a failed job until a garbage collection
+        # The error's traceback has this frame, and would keep the buffers of a failed job until a garbage collection.
+        del error, work, done
 
     def _ask_to_deliver(self) -> None:
         """On a thread."""
@@ -143,6 +156,7 @@ class _Threads:
         finished = self._finished
         while finished:
             done, error = finished.popleft()
+            self._unfinished -= 1
             done(error)
 
 
@@ -158,6 +172,7 @@ class ThreadIo(_Threads):
         if self._thread is None:
             self._thread = threading.Thread(target=self._run, name=self._name, daemon=True)
             self._thread.start()
+        self._unfinished += 1
         self._jobs.put((work, done))
 
     def _run(self) -> None:
@@ -170,7 +185,7 @@ class ThreadIo(_Threads):
     def drain(self) -> None:
         if self._thread is not None:
             drained = threading.Event()
-            self._jobs.put((drained.set, _nothing))
+            self.submit(drained.set, _nothing)
             drained.wait()
         self.deliver()
 
@@ -185,8 +200,12 @@ class ThreadIo(_Threads):
             thread.join()
         self.deliver()
 
+    def abandon(self) -> None:
+        """Let the thread end after its jobs, without waiting for it. No job may follow."""
+        self._jobs.put(None)
 
-def _nothing(_: BaseException | None) -> None:
+
+def _nothing(_: Exception | None) -> None:
     pass
 
 
@@ -207,6 +226,7 @@ class LanesIo(_Threads):
         self._is_posted = False
 
     def submit(self, work: Work, done: Done, lane: Hashable = None) -> None:
+        self._unfinished += 1
         with self._changed:
             jobs = self._lanes.get(lane)
             if jobs is not None:
@@ -263,46 +283,3 @@ class LanesIo(_Threads):
             self._ready.put(None)
         for thread in threads:
             thread.join()
-
-
-class Completion:
-    """The end of a job, for the event loop. Has the part of asyncio's Future that waiting needs."""
-
-    __slots__ = ("_callbacks", "_done", "_error")
-
-    def __init__(self) -> None:
-        self._done = False
-        self._error: BaseException | None = None
-        self._callbacks: list[Callable[[Completion], None]] = []
-
-    def done(self) -> bool:
-        return self._done
-
-    def cancelled(self) -> bool:
-        return False
-
-    def exception(self) -> BaseException | None:
-        """The error; None if there is none, or the job is not done."""
-        return self._error
-
-    def add_done_callback(self, callback: Callable[[Completion], None]) -> None:
-        """Call `callback(self)` when the job is done, or at once if it is."""
-        if self._done:
-            callback(self)
-        else:
-            self._callbacks.append(callback)
-
-    def finish(self, error: BaseException | None = None) -> None:
-        self._done = True
-        self._error = error
-        callbacks, self._callbacks = self._callbacks, []
-        for callback in callbacks:
-            callback(self)
-
-    def __await__(self) -> Generator[Any, None, None]:
-        if not self._done:
-            woken = asyncio.get_running_loop().create_future()
-            self.add_done_callback(lambda _: None if woken.done() else woken.set_result(None))
-            yield from woken
-        if self._error is not None:
-            raise self._error

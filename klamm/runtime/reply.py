@@ -1,4 +1,4 @@
-"""A response that is pending: passed on by plain calls, so that waiting needs no task and no turn of the event loop.
+"""A result that is pending: passed on by plain calls, so that waiting needs no task and no turn of the event loop.
 
 Functions that may have to wait return `R | Reply[R]`; `mapped` and `gather` take both.
 """
@@ -6,7 +6,7 @@ Functions that may have to wait return `R | Reply[R]`; `mapped` and `gather` tak
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Generator, Sequence
 from typing import Any, Generic, TypeVar
 
 R = TypeVar("R")
@@ -59,6 +59,11 @@ class Reply(Generic[R]):
             raise self._result
         return self._result
 
+    @property
+    def error(self) -> Exception | None:
+        """The error; None if there is none, or the reply is pending."""
+        return self._result if self.is_resolved and isinstance(self._result, Exception) else None
+
     def map(self, shape: Callable[[R], S]) -> Reply[S]:
         """A reply that resolves with `shape(result)`, or with the error of this one or of `shape`."""
         changed: Reply[S] = Reply()
@@ -91,6 +96,9 @@ class Reply(Generic[R]):
 
         self.then(resolved)
         return future
+
+    def __await__(self) -> Generator[Any, None, R]:
+        return self.future().__await__()
 
 
 def mapped(response: R | Reply[R], shape: Callable[[R], S]) -> S | Reply[S]:

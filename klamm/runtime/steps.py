@@ -1,14 +1,14 @@
-"""Executes long requests in short steps, so that they do not block other requests.
+"""The scheduler of a node: executes long work in short steps, so that it does not block requests and heartbeats.
 
 `Work` is a generator. The code between two yields is a step, and should take at most about 0.2 ms. It can yield a Reply
-to get its result.
+to get its result. Works take turns; those in a `Lane` run one after the other.
 """
 
 from __future__ import annotations
 
 import operator
 from collections import deque
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator, Iterable, Iterator
 from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
@@ -23,87 +23,182 @@ Work = Generator[Any, Any, R]
 
 MS_PER_TURN: Final = 8.0
 """After this time, the next step waits for the next turn of the event loop."""
-
-
-class _Long(Generic[R]):
-    """Work with more than one step. `result` is passed to the next step."""
-
-    __slots__ = ("reply", "result", "work")
-
-    def __init__(self, work: Work[R]) -> None:
-        self.work = work
-        self.reply: Reply[R] = Reply()
-        self.result: Any = None
+LANE_STEPS: Final = 32
+LANE_MS: Final = 8.0
+"""The limits of a lane in one turn. Time counts too, as a step may wait for a busy disk."""
 
 
 class Steps:
-    """Executes the work of one event loop: the first step at once, further steps of all works in turn."""
+    """Executes the work of one node: the first step at once, further steps of all works in turn."""
 
-    def __init__(self, clock: Callable[[], Clock]) -> None:
-        self._clock = clock
-        self._ready: deque[_Long[Any]] = deque()
+    def __init__(self, clock: Clock) -> None:
+        self.clock = clock
+        self._ready: deque[Callable[[], None]] = deque()
+        self._next_turn: list[Callable[[], None]] = []
         self._timer: Timer | None = None
-        self._is_closed = False
+        self._is_in_turn = False
+        self.is_closed = False
 
-    def begin(self, work: Work[R]) -> R | Reply[R]:
+    def begin(self, work: Work[R], scope: Scope | None = None) -> R | Reply[R]:
         """Execute the first step. Returns the result if the work is done, or raises its exception; else a reply."""
         try:
             waits_for = next(work)
         except StopIteration as done:
             return done.value  # type: ignore[no-any-return]
-        long = _Long(work)
-        self._continue_after(long, waits_for)
+        long = _Long(self, scope, work)
+        long.continue_after(waits_for)
         return long.reply
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no step is ready. Work that waits for a reply does not count."""
+        return not (self._ready or self._next_turn or self._is_in_turn)
+
+    def queue(self, step: Callable[[], None]) -> None:
+        """Execute `step` after those that are ready."""
+        if not self.is_closed:
+            self._ready.append(step)
+            self._schedule()
+
+    def queue_for_next_turn(self, step: Callable[[], None]) -> None:
+        """The same, but the event loop runs first."""
+        if not self.is_closed:
+            self._next_turn.append(step)
+            self._schedule()
 
     def close(self) -> None:
         """Abandon all work. Its replies are never resolved."""
-        self._is_closed = True
+        self.is_closed = True
         self._ready.clear()
+        self._next_turn.clear()
         if self._timer is not None:
             self._timer.cancel()
 
     def _turn(self) -> None:
-        self._timer = None
-        clock = self._clock()
-        end_ms = clock.monotonic_ms() + MS_PER_TURN
-        while self._ready:
-            self._step(self._ready.popleft())
-            if clock.monotonic_ms() >= end_ms:
-                break
-        self._schedule()
-
-    def _step(self, long: _Long[Any]) -> None:
-        result, long.result = long.result, None
+        self._timer, self._is_in_turn = None, True
+        self._ready.extend(self._next_turn)
+        self._next_turn.clear()
+        now_ms = self.clock.monotonic_ms
+        end_ms = now_ms() + MS_PER_TURN
         try:
-            waits_for = long.work.throw(result) if isinstance(result, BaseException) else long.work.send(result)
-        except StopIteration as done:
-            long.reply.resolve(done.value)
-        except Exception as error:
-            long.reply.resolve(error)
-        else:
-            self._continue_after(long, waits_for)
-
-    def _continue_after(self, long: _Long[Any], waits_for: Reply[Any] | None) -> None:
-        if waits_for is None:
-            self._queue(long, None)
-        else:
-            waits_for.then(partial(self._queue if waits_for.is_resolved else self._resume, long))
-
-    def _resume(self, long: _Long[Any], result: Any) -> None:
-        """Execute the step after a wait at once, like the first one."""
-        if not self._is_closed:
-            long.result = result
-            self._step(long)
-
-    def _queue(self, long: _Long[Any], result: Any) -> None:
-        if not self._is_closed:
-            long.result = result
-            self._ready.append(long)
+            while self._ready:
+                self._ready.popleft()()
+                if now_ms() >= end_ms:
+                    break
+        finally:
+            self._is_in_turn = False
             self._schedule()
 
     def _schedule(self) -> None:
-        if self._timer is None and self._ready:
-            self._timer = self._clock().call_soon(self._turn)
+        if self._timer is None and (self._ready or self._next_turn) and not self._is_in_turn:
+            self._timer = self.clock.call_soon(self._turn)
+
+
+class Scope:
+    """The work of an owner that may stop before its node does, such as a service."""
+
+    def __init__(self, steps: Steps) -> None:
+        self._steps = steps
+        self.is_closed = False
+
+    def begin(self, work: Work[R]) -> R | Reply[R]:
+        """See `Steps.begin`."""
+        return self._steps.begin(work, self)
+
+    def close(self) -> None:
+        """Abandon the work of this scope. Its replies are never resolved."""
+        self.is_closed = True
+
+
+class _Long(Generic[R]):
+    """Work with more than one step."""
+
+    __slots__ = ("reply", "scope", "steps", "work")
+
+    def __init__(self, steps: Steps, scope: Scope | None, work: Work[R]) -> None:
+        self.steps, self.scope, self.work = steps, scope, work
+        self.reply: Reply[R] = Reply()
+
+    def step(self, result: Any = None) -> None:
+        if self.steps.is_closed or (self.scope is not None and self.scope.is_closed):
+            return
+        try:
+            waits_for = self.work.throw(result) if isinstance(result, BaseException) else self.work.send(result)
+        except StopIteration as done:
+            self.reply.resolve(done.value)
+        except Exception as error:
+            self.reply.resolve(error)
+        else:
+            self.continue_after(waits_for)
+
+    def continue_after(self, waits_for: Reply[Any] | None) -> None:
+        if waits_for is None:
+            self.steps.queue(self.step)
+        elif waits_for.is_resolved:
+            waits_for.then(lambda result: self.steps.queue(partial(self.step, result)))
+        else:
+            waits_for.then(self.step)  # the step after a wait is executed at once, like the first one
+
+
+class Lane:
+    """Executes works without a result one after the other, such as the changes of the metadata.
+
+    A work of at most `LANE_STEPS` steps and `LANE_MS` is done at once, unless earlier work is unfinished. If it
+    yields a reply, the lane waits for it. Its exception goes to the caller or the event loop; later works continue.
+    """
+
+    def __init__(self, steps: Steps) -> None:
+        self._steps = steps
+        self._works: deque[Iterator[Reply[None] | None]] = deque()
+        self._is_active = False
+        """Steps are running, queued, or waiting for a reply."""
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether everything is done."""
+        return not self._works
+
+    def do(self, work: Iterator[Reply[None] | None]) -> None:
+        self._works.append(work)
+        if not self._is_active:
+            self._run()
+
+    def close(self) -> None:
+        """Drop all unfinished work."""
+        self._works.clear()
+
+    def _run(self) -> None:
+        self._is_active = True
+        waits_for = None
+        try:
+            waits_for = self._run_steps()
+        except BaseException:
+            if self._works:
+                self._works.popleft()
+            raise
+        finally:
+            if not self._works:
+                self._is_active = False
+            elif waits_for is None:
+                self._steps.queue_for_next_turn(self._run)
+            else:
+                waits_for.then(lambda _: self._steps.queue_for_next_turn(self._run))
+
+    def _run_steps(self) -> Reply[None] | None:
+        """Returns the reply that the next step waits for."""
+        works, now_ms = self._works, self._steps.clock.monotonic_ms
+        end_ms = now_ms() + LANE_MS
+        for _ in range(LANE_STEPS):
+            while works and (step := next(works[0], self)) is self:
+                if works:  # unless the step has closed the lane
+                    works.popleft()
+            if not works:
+                break
+            if isinstance(step, Reply) and not step.is_resolved:
+                return step
+            if now_ms() >= end_ms:
+                break
+        return None
 
 
 class Pace:

@@ -1,16 +1,17 @@
-"""The timers of a state machine: thousands of them need one timer of the clock."""
+"""A queue of timers by key: thousands of them need one timer of the clock."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Hashable
-from functools import partial
 from heapq import heapify, heappop, heappush
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
 if TYPE_CHECKING:
-    from klamm.log.machine import Decision
     from klamm.runtime.clock import Clock, Timer
+
+K = TypeVar("K", bound=Hashable)
+V = TypeVar("V")
 
 _EARLY_MS: Final = 0.5
 """Clocks call a little too early, as event loops round times."""
@@ -19,80 +20,71 @@ _NOWHERE: Final = math.inf
 """The place in the queue of timers that are cancelled, or have fired."""
 
 
-Command: TypeAlias = "Callable[[], Decision[Any, Any]]"
-
-
-class KeyedCommand(NamedTuple):
-    """A command that gets the key of its timer, so that thousands of timers need one object."""
-
-    run: Callable[[Any], Decision[Any, Any]]
-
-
-class SetTimer(NamedTuple):
-    """Run `command` through the driver after `delay_ms`. Replaces an earlier timer with the same key."""
-
-    key: Hashable
-    delay_ms: float
-    command: Command | KeyedCommand
-
-
-class CancelTimer(NamedTuple):
-    """Cancel the timer with that key, if there is one."""
-
-    key: Hashable
-
-
-def bound(key: Hashable, command: Command | KeyedCommand) -> Command:
-    """The command of the timer with that key."""
-    return partial(command.run, key) if isinstance(command, KeyedCommand) else command
-
-
-class _Entry:
+class _Entry(Generic[K, V]):
     """A timer that has been set. Its place in the queue may be an earlier one: it is moved when that time comes."""
 
-    __slots__ = ("command", "due_ms", "key", "queued_ms")
+    __slots__ = ("due_ms", "key", "queued_ms", "value")
 
-    def __init__(self, key: Hashable, command: Command | KeyedCommand) -> None:
-        self.key, self.command = key, command
+    def __init__(self, key: K, value: V) -> None:
+        self.key, self.value = key, value
         self.due_ms = self.queued_ms = _NOWHERE
 
 
-class Timers:
-    """Calls `fire` with each key and command when their time has come, one in a turn of the event loop."""
+class Timers(Generic[K, V]):
+    """Calls `fire(key, value)` for each timer when it is due, one in a turn of the event loop."""
 
-    def __init__(self, clock: Clock, fire: Callable[[Hashable, Command], None]) -> None:
+    def __init__(self, clock: Clock, fire: Callable[[K, V], None]) -> None:
         self._clock, self._fire = clock, fire
-        self._entries: dict[Hashable, _Entry] = {}
-        self._queue: list[tuple[float, int, _Entry]] = []
+        self._entries: dict[K, _Entry[K, V]] = {}
+        self._queue: list[tuple[float, int, _Entry[K, V]]] = []
         self._count = 0
         self._wake: Timer | None = None
         self._wake_ms = math.inf
 
-    def set(self, timer: SetTimer) -> None:
-        """A session is extended with each heartbeat, so this is cheap for a timer that is set again."""
-        key, delay_ms, command = timer
+    def set(self, key: K, delay_ms: float, value: V) -> None:
+        """Replaces a timer with the same key. That is cheap, as a session is extended with each heartbeat."""
         entry = self._entries.get(key)
         if entry is None:
-            entry = self._entries[key] = _Entry(key, command)
-        entry.due_ms, entry.command = self._clock.monotonic_ms() + max(delay_ms, 0), command
+            entry = self._entries[key] = _Entry(key, value)
+        entry.due_ms, entry.value = self._clock.monotonic_ms() + max(delay_ms, 0), value
         if entry.due_ms < entry.queued_ms:
             self._enqueue(entry)
             self._wake_later()
 
-    def cancel(self, key: Hashable) -> None:
+    def cancel(self, key: K) -> None:
         entry = self._entries.pop(key, None)
         if entry is None:
             return
         entry.queued_ms = _NOWHERE
-        del entry.key, entry.command  # the entry may stay in the queue for long
+        del entry.key, entry.value  # the entry may stay in the queue for long
         if not self._entries:
             self.close()
         elif len(self._queue) > 1.25 * len(self._entries) + _STALE_MIN:
-            self._queue = [item for item in self._queue if _is_valid(item)]
+            self._queue = [item for item in self._queue if item[2].queued_ms == item[0]]
             heapify(self._queue)
 
     def __len__(self) -> int:
         return len(self._entries)
+
+    def has_due(self) -> bool:
+        """Whether a timer is due and has not fired yet."""
+        due_ms, queue = self._clock.monotonic_ms() + _EARLY_MS, self._queue
+        while queue and queue[0][0] <= due_ms:
+            queued_ms, _, entry = queue[0]
+            is_valid = entry.queued_ms == queued_ms
+            if is_valid and entry.due_ms <= due_ms:
+                return True
+            heappop(queue)
+            if is_valid:
+                self._enqueue(entry)
+        return False
+
+    def take_due(self) -> list[K]:
+        """Remove all due timers without firing them, for a `fire` that handles them together."""
+        keys = []
+        while self.has_due():
+            keys.append(self._take_first().key)
+        return keys
 
     def close(self) -> None:
         """Cancel all timers."""
@@ -102,10 +94,16 @@ class Timers:
             self._wake.cancel()
             self._wake, self._wake_ms = None, math.inf
 
-    def _enqueue(self, entry: _Entry) -> None:
+    def _enqueue(self, entry: _Entry[K, V]) -> None:
         entry.queued_ms = entry.due_ms
         self._count += 1
         heappush(self._queue, (entry.due_ms, self._count, entry))
+
+    def _take_first(self) -> _Entry[K, V]:
+        entry = heappop(self._queue)[2]
+        entry.queued_ms = _NOWHERE
+        del self._entries[entry.key]
+        return entry
 
     def _wake_later(self) -> None:
         """Have the clock call for the first timer in the queue."""
@@ -113,27 +111,13 @@ class Timers:
             if self._wake is not None:
                 self._wake.cancel()
             self._wake_ms = self._queue[0][0]
-            self._wake = self._clock.call_later(max(self._wake_ms - self._clock.monotonic_ms(), 0), self._woken)
+            clock = self._clock
+            delay_ms = self._wake_ms - clock.monotonic_ms()
+            self._wake = clock.call_later(delay_ms, self._woken) if delay_ms > 0 else clock.call_soon(self._woken)
 
     def _woken(self) -> None:
         self._wake, self._wake_ms = None, math.inf
-        due_ms = self._clock.monotonic_ms() + _EARLY_MS
-        while self._queue and self._queue[0][0] <= due_ms:
-            item = heappop(self._queue)
-            entry = item[2]
-            if not _is_valid(item):
-                continue
-            if entry.due_ms <= due_ms:
-                entry.queued_ms = _NOWHERE
-                del self._entries[entry.key]
-                self._wake_later()
-                self._fire(entry.key, bound(entry.key, entry.command))
-                return
-            self._enqueue(entry)
+        entry = self._take_first() if self.has_due() else None
         self._wake_later()
-
-
-def _is_valid(item: tuple[float, int, _Entry]) -> bool:
-    """Whether this is still the place of its timer."""
-    queued_ms, _, entry = item
-    return entry.queued_ms == queued_ms
+        if entry is not None:
+            self._fire(entry.key, entry.value)

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from klamm.metadata.node_metadata import MetadataNode
     from klamm.runtime.clock import Clock
     from klamm.runtime.entropy import Entropy
+    from klamm.runtime.runtime import Runtime
     from klamm.runtime.steps import Work
     from klamm.server.broker_lifecycle import BrokerLifecycle
     from klamm.server.config.broker_config import BrokerConfig
@@ -28,7 +29,6 @@ if TYPE_CHECKING:
     from klamm.server.network.node_listeners import NodeListeners
     from klamm.server.network.policies import Policies
     from klamm.server.producer_ids import ProducerIds
-    from klamm.server.replication.batch_checks import BatchChecks
     from klamm.server.replication.replicas import Replicas
     from klamm.server.replication.transaction_verification import TransactionVerification
     from klamm.server.shares.end_offsets import Partitions
@@ -46,7 +46,6 @@ class Broker:
         "_share_states",
         "_shares",
         "_transactions",
-        "batch_checks",
         "channels",
         "clock",
         "cluster_id",
@@ -59,6 +58,7 @@ class Broker:
         "fetch_sessions",
         "groups",
         "is_lenient",
+        "kafka_clock",
         "lifecycle",
         "listeners",
         "log_dirs",
@@ -71,6 +71,7 @@ class Broker:
         "producer_ids",
         "replicas",
         "request_counts",
+        "runtime",
         "settings",
         "streams_topics",
         "topics",
@@ -108,14 +109,17 @@ class Broker:
     producer_ids: ProducerIds
     fetch_sessions: FetchSessions
     fetch_max_bytes: int
+    """The limit for a Fetch response, whatever the client accepts."""
     is_lenient: bool
     """`klamm.lenient`: requests may succeed where Kafka makes a client retry or do without."""
-    """The limit for a Fetch response, whatever the client accepts."""
     log_dirs: LogDirs
-    batch_checks: BatchChecks
     channels: Channels
     """Connections to other brokers."""
+    runtime: Runtime
     clock: Clock
+    """`runtime.clock`: real time."""
+    kafka_clock: Clock
+    """`runtime.kafka_clock`: the time of sessions, transactions, retention and timestamps."""
     entropy: Entropy
 
     encoded_topics: dict[tuple[str, int, str, bool], tuple[TopicImage, ClusterImage, bytes]]

@@ -9,7 +9,7 @@ from klamm.coordinators.groups.group_coordinator import GROUP_METADATA_TOPIC, Gr
 from klamm.coordinators.groups.group_settings import group_settings
 from klamm.coordinators.shares import SHARE_STATE_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
-from klamm.runtime.steps import Steps, Work
+from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
 from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.config.settings import Settings
@@ -17,7 +17,6 @@ from klamm.server.fetching.fetch_sessions import FetchSessions
 from klamm.server.network.controller_channel import ControllerChannel
 from klamm.server.network.transaction_channels import TransactionChannels
 from klamm.server.producer_ids import ProducerIds
-from klamm.server.replication.batch_checks import BatchChecks
 from klamm.server.replication.replicas import Replicas
 from klamm.server.replication.replication_context import ReplicationPorts
 from klamm.server.replication.transaction_partitions import TransactionPartitions
@@ -36,7 +35,6 @@ if TYPE_CHECKING:
     from klamm.log.dirs.log_dirs import LogDirs
     from klamm.metadata.node_metadata import MetadataNode
     from klamm.runtime.entropy import Entropy
-    from klamm.runtime.io_thread import IoThread
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.shares.end_offsets import Partitions
     from klamm.server.shares.state_client import ShareStateClient
@@ -49,13 +47,12 @@ def new_broker(
     to_brokers: Channels,
     log_dirs: LogDirs,
     entropy: Entropy,
-    checking_thread: IoThread,
 ) -> Broker:
     """A node that is only a controller gets no replicas, coordinators and sessions."""
-    broker, clock = Broker(), to_controllers.clock
+    broker, runtime = Broker(), log_dirs.runtime
     broker.node_id, broker.cluster_id, broker.config = config.node_id, metadata.storage.cluster_id, config
-    broker.clock, broker.entropy, broker.log_dirs = clock, entropy, log_dirs
-    broker.batch_checks = BatchChecks(checking_thread)
+    broker.runtime, broker.clock, broker.kafka_clock = runtime, runtime.clock, runtime.kafka_clock
+    broker.entropy, broker.log_dirs = entropy, log_dirs
     broker.settings = Settings(config, config.node_id)
     broker.metadata = metadata
     broker.policies = new_policies(config.static, metadata)
@@ -102,7 +99,7 @@ def _add_broker_parts(broker: Broker, channels: Channels) -> None:
         broker.replicas,
         TransactionPartitions(brokers, lambda: broker.replicas.image, request_timeout_ms),
         broker.settings,
-        clock,
+        broker.runtime,
         Retries(
             config.int("add.partitions.to.txn.retry.backoff.ms"),
             min(config.int("add.partitions.to.txn.retry.backoff.max.ms"), request_timeout_ms),
@@ -111,7 +108,7 @@ def _add_broker_parts(broker: Broker, channels: Channels) -> None:
 
 
 def _add_coordinators(broker: Broker, brokers: TransactionChannels) -> None:
-    config, metadata, clock, entropy = broker.config, broker.metadata, broker.clock, broker.entropy
+    config, metadata, runtime, entropy = broker.config, broker.metadata, broker.runtime, broker.entropy
 
     def partition_count(topic_name: str, setting: str) -> int:
         # The topic may have been created with another setting.
@@ -123,7 +120,7 @@ def _add_coordinators(broker: Broker, brokers: TransactionChannels) -> None:
 
     broker.groups = GroupCoordinator(
         group_settings(config),
-        clock,
+        runtime,
         entropy,
         lambda: partition_count(GROUP_METADATA_TOPIC, "offsets.topic.num.partitions"),
         lambda: metadata.image,
@@ -136,11 +133,10 @@ def _add_coordinators(broker: Broker, brokers: TransactionChannels) -> None:
         # Imported when there are share groups.
         from klamm.server.shares.state_client import ShareStateClient
 
-        steps = Steps(lambda: clock)
         return ShareStateClient(
             brokers,
             lambda: metadata.image,
-            lambda: steps.begin(broker.topics.create([SHARE_STATE_TOPIC])),
+            lambda: runtime.steps.begin(broker.topics.create([SHARE_STATE_TOPIC])),
             config.int("request.timeout.ms"),
         )
 
@@ -155,7 +151,7 @@ def _add_coordinators(broker: Broker, brokers: TransactionChannels) -> None:
             broker.producer_ids.next,
             lambda broker_id: brokers.open(broker_id, "klamm-transaction-markers", config.int("request.timeout.ms")),
         )
-        return TransactionCoordinator(transaction_settings(config), clock, ports)
+        return TransactionCoordinator(transaction_settings(config), runtime, ports)
 
     def new_share_coordinator() -> ShareCoordinator:
         from klamm.coordinators.shares.share_coordinator import ShareCoordinator
@@ -163,7 +159,7 @@ def _add_coordinators(broker: Broker, brokers: TransactionChannels) -> None:
 
         return ShareCoordinator(
             share_settings(config),
-            clock,
+            runtime,
             lambda: partition_count(SHARE_STATE_TOPIC, "share.coordinator.state.topic.num.partitions"),
             lambda: metadata.image,
         )

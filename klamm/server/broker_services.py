@@ -82,12 +82,15 @@ class CoordinatorService(Service):
 def coordinator_services(broker: Broker) -> list[Service]:
     """All coordinators of a broker."""
     return [
-        CoordinatorService(broker.clock, GROUP_METADATA_TOPIC, lambda: broker.groups, lambda: True),
+        CoordinatorService(broker.kafka_clock, GROUP_METADATA_TOPIC, lambda: broker.groups, lambda: True),
         CoordinatorService(
-            broker.clock, TRANSACTION_STATE_TOPIC, lambda: broker.transactions, lambda: broker.has_transactions
+            broker.kafka_clock, TRANSACTION_STATE_TOPIC, lambda: broker.transactions, lambda: broker.has_transactions
         ),
         CoordinatorService(
-            broker.clock, SHARE_STATE_TOPIC, lambda: broker.share_coordinator, lambda: broker.has_share_coordinator
+            broker.kafka_clock,
+            SHARE_STATE_TOPIC,
+            lambda: broker.share_coordinator,
+            lambda: broker.has_share_coordinator,
         ),
     ]
 

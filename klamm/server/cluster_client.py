@@ -15,7 +15,7 @@ from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import ANONYMOUS, RequestContext
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Steps
+from klamm.runtime.steps import Scope
 from klamm.server.network.call import Call
 from klamm.server.network.request_counts import RequestCount
 from klamm.server.network.routes import KnownHeader, find_route
@@ -49,7 +49,7 @@ class ClusterClient:
         self._client_id, self._timeout_ms = client_id, timeout_ms
         self._channels = TransactionChannels(broker, broker.channels)
         self._open: dict[int, BrokerChannel | LocalChannel] = {}
-        self._steps = Steps(lambda: broker.clock)
+        self._steps = Scope(broker.runtime.steps)
         self._user: Request | None = None
 
     def for_user(self, request: Request) -> Self:

@@ -14,6 +14,7 @@ from klamm.metadata.storage_format import FormatOptions, Storage, open_storage
 from klamm.runtime.clock import StoppedClock
 from klamm.runtime.entropy import Entropy, SystemEntropy
 from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.runtime import Runtime
 from klamm.server.config.addresses import parse_address
 from klamm.server.config.node_settings import is_standalone
 from klamm.server.config.profiles import CONTROLLER
@@ -51,7 +52,7 @@ def format_directories(
     log_dirs = LogDirs(
         config.log_dirs,
         disk=disk,
-        clock=StoppedClock(),
+        runtime=Runtime(StoppedClock()),
         entropy=entropy,
         writer=io,
         flusher=io,

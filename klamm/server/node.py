@@ -19,8 +19,10 @@ from klamm.metadata.node_metadata import MetadataNode
 from klamm.metadata.storage_format import FormatOptions, StorageError, open_storage
 from klamm.runtime.clock import Clock, SystemClock
 from klamm.runtime.entropy import Entropy, SystemEntropy
-from klamm.runtime.io_thread import Completion, NewIo, new_inline_io, new_thread_io
+from klamm.runtime.io_thread import InlineIo, IoThread, NewIo, new_thread_io
 from klamm.runtime.network import Network, TcpNetwork
+from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from klamm.server.broker_assembly import new_broker
 from klamm.server.broker_services import (
     CleanerService,
@@ -70,13 +72,15 @@ class Node:
         *,
         disk: Disk,
         clock: Clock | None = None,
+        kafka_clock: Clock | None = None,
         network: Network | None = None,
         entropy: Entropy | None = None,
         new_io: NewIo | None = None,
         optional_services: Callable[[Broker, Network], list[Service]] | None = None,
     ) -> None:
-        """`new_io` None: disk work runs on threads, or in the event loop if the disk is in memory.
+        """See `Runtime` for the two clocks.
 
+        `new_io` None: disk work runs on threads, or in the event loop if the disk is in memory.
         `optional_services` returns those that are switched on, such as the Schema Registry. Only brokers have them.
         """
         self.config = config
@@ -84,11 +88,10 @@ class Node:
         self.bootstrap_servers = ""
         """The address for clients, once the node has started; of a controller alone, that of its listener."""
         self._disk = disk
-        self._clock = clock
+        self._clock, self._kafka_clock = clock, kafka_clock
         self._network = network or _network_of(config)
         self._entropy = entropy or SystemEntropy()
-        self._new_io = new_io or (new_inline_io if disk.is_memory else new_thread_io)
-        self._new_thread = new_io or new_thread_io
+        self._new_io = new_io
         self._optional_services = optional_services
         self._listeners: NodeListeners | None = None
         self._is_broker, self._is_controller = "broker" in config.roles, "controller" in config.roles
@@ -118,6 +121,7 @@ class Node:
         self.failed = loop.create_future()
         self._progress = progress
         self.clock = self._clock or SystemClock(loop)
+        self.runtime = Runtime(self.clock, self._kafka_clock, self._new_io or new_thread_io)
         started_ms = self.clock.monotonic_ms()
         for warning in self.config.warnings:
             log.warning("%s", warning)
@@ -156,14 +160,17 @@ class Node:
         has_quorum = not self._has_metadata or self.metadata.is_alone or self.metadata.controller_id >= 0
         return "" if has_quorum else no_leader(self.config, self.metadata.log.raft.history.voters.ids)
 
+    def _disk_io(self, name: str, threads: int) -> IoThread:
+        return InlineIo() if self._disk.is_memory and self._new_io is None else self.runtime.new_io(name, threads)
+
     def _open_log_dirs(self) -> LogDirs:
         return LogDirs(
             self.config.log_dirs,
             disk=self._disk,
-            clock=self.clock,
+            runtime=self.runtime,
             entropy=self._entropy,
-            writer=self._new_io("klamm-writer", 1),
-            flusher=self._new_io("klamm-flusher", FLUSHER_THREADS),
+            writer=self._disk_io("klamm-writer", 1),
+            flusher=self._disk_io("klamm-flusher", FLUSHER_THREADS),
             default_config=Settings(self.config, self.node_id).log_config(EMPTY, ""),
             recovery_threads_per_directory=self.config.int("num.recovery.threads.per.data.dir"),
             metadata_path=self.config.metadata_log_dir,
@@ -182,20 +189,18 @@ class Node:
         )
         storage = open_storage(log_dirs, options)
         self._is_open = True
-        channels = channels_to_controllers(config, self._network, self.clock)
+        channels = channels_to_controllers(config, self._network, self.runtime)
         self.metadata = MetadataNode(
             storage,
             metadata_settings(config),
             log_dirs,
             ServerConfigRules(config),
-            self.clock,
             self._entropy,
             channels,
         )
         self.metadata.on_failure(self._fail)
-        checking_thread = self._new_thread("klamm-batches", 1)
-        to_brokers = channels_to_brokers(config, self._network, self.clock) if self._is_broker else channels
-        self.broker = new_broker(config, self.metadata, channels, to_brokers, log_dirs, self._entropy, checking_thread)
+        to_brokers = channels_to_brokers(config, self._network, self.runtime) if self._is_broker else channels
+        self.broker = new_broker(config, self.metadata, channels, to_brokers, log_dirs, self._entropy)
         if self._is_broker:
             self.broker.replicas.on_leadership(self._on_leadership)
         self.metadata.add_publisher(self._on_image)
@@ -244,7 +249,7 @@ class Node:
             ClientListeners(broker, listeners),
             CleanerService(
                 broker,
-                lambda name: self._new_io(name, 1),
+                lambda name: self._disk_io(name, 1),
                 _new_cleaner_child if isinstance(self._disk, RealDisk) else None,
             ),
             PeriodicWork(broker),
@@ -297,8 +302,8 @@ class Node:
         self._is_writing = True
         log_dirs.format(self.broker.cluster_id, node_id)
         self._loading = log_dirs.begin_load(survey, config_of, self._progress)
-        loaded = Completion()
-        log_dirs.flusher.submit(self._loading.run, loaded.finish)
+        loaded: Reply[None] = Reply()
+        log_dirs.flusher.submit(self._loading.run, loaded.resolve)
         await loaded
         log_dirs.finish_load(self._loading)
         self._loading = None
@@ -389,7 +394,7 @@ class Node:
     async def _close_listeners(self) -> None:
         if self._listeners is not None:
             await self._listeners.close()
-            self.broker.batch_checks.close()
+        self.runtime.close()  # no check of a batch may end after the logs are closed
 
 
 def _new_cleaner_child() -> CleanerChild:

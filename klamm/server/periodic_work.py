@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.server.service import Service
 
 if TYPE_CHECKING:
-    from klamm.runtime.clock import Timer
+    from klamm.runtime.clock import Clock, Timer
     from klamm.server.broker import Broker
 
 log = logging.getLogger(__name__)
@@ -26,13 +26,14 @@ class PeriodicWork(Service):
         self._timers: dict[str, Timer] = {}
 
     async def open(self) -> None:
-        log_dirs, clock, every = self._broker.log_dirs, self._broker.clock, self._every
-        every("replica.high.watermark.checkpoint.interval.ms", log_dirs.checkpoint_high_watermarks)
-        every("log.flush.offset.checkpoint.interval.ms", log_dirs.checkpoint_recovery_points)
-        every("log.flush.start.offset.checkpoint.interval.ms", log_dirs.checkpoint_log_start_offsets)
-        every("log.retention.check.interval.ms", lambda: log_dirs.check_retention(clock.time_ms()))
-        every("log.flush.scheduler.interval.ms", lambda: log_dirs.flush_due(clock.time_ms()))
-        every("producer.id.expiration.check.interval.ms", self._expire_producers)
+        log_dirs, every = self._broker.log_dirs, self._every
+        real, kafka = self._broker.clock, self._broker.kafka_clock
+        every(real, "replica.high.watermark.checkpoint.interval.ms", log_dirs.checkpoint_high_watermarks)
+        every(real, "log.flush.offset.checkpoint.interval.ms", log_dirs.checkpoint_recovery_points)
+        every(real, "log.flush.start.offset.checkpoint.interval.ms", log_dirs.checkpoint_log_start_offsets)
+        every(kafka, "log.retention.check.interval.ms", lambda: log_dirs.check_retention(kafka.time_ms()))
+        every(kafka, "log.flush.scheduler.interval.ms", lambda: log_dirs.flush_due(kafka.time_ms()))
+        every(kafka, "producer.id.expiration.check.interval.ms", self._expire_producers)
 
     async def stop(self) -> None:
         for timer in self._timers.values():
@@ -43,9 +44,9 @@ class PeriodicWork(Service):
         expiration_ms = broker.settings.broker(broker.metadata.image, "producer.id.expiration.ms")
         assert isinstance(expiration_ms, int)  # the setting can change while the broker runs
         broker.log_dirs.set_producer_id_expiration(expiration_ms)
-        broker.log_dirs.remove_expired_producers(broker.clock.time_ms())
+        broker.log_dirs.remove_expired_producers(broker.kafka_clock.time_ms())
 
-    def _every(self, setting: str, work: Callable[[], None]) -> None:
+    def _every(self, clock: Clock, setting: str, work: Callable[[], None]) -> None:
         broker = self._broker
         interval_ms = broker.config.long(setting)
 
@@ -54,11 +55,11 @@ class PeriodicWork(Service):
                 work()
             except Exception:
                 log.exception("periodic work (%s) failed", setting)
-            self._timers[setting] = broker.clock.call_later(interval_ms, run)
+            self._timers[setting] = clock.call_later(interval_ms, run)
 
         if interval_ms < _NEVER_MS:
             # Unless the delay is set, work with a short interval begins sooner than in Kafka.
             first_ms = broker.config.long(_DELAY)
             if not broker.config.is_set(_DELAY):
                 first_ms = min(first_ms, interval_ms)
-            self._timers[setting] = broker.clock.call_later(first_ms, run)
+            self._timers[setting] = clock.call_later(first_ms, run)

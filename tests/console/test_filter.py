@@ -16,6 +16,8 @@ from klamm.console.record_filter import Candidate, parse_filter
 from klamm.console.schemas import Schemas
 from klamm.kproto.records import Record
 from klamm.registry.json_text import read_json
+from klamm.runtime.runtime import Runtime
+from tests.clock import FakeClock
 
 VALUE = {"id": 7, "name": "Ann Lee", "tags": ["a", {"b": None}], "total": 12.5, "ok": True}
 RECORD = Record(5, 1000, b"Key-1", json.dumps(VALUE).encode(), (("trace", b"AB12"),))
@@ -25,7 +27,7 @@ NUMBER = Record(6, 1000, (42).to_bytes(8, "big"), None)
 def matches(text: str, record: Record = RECORD) -> bool:
     test = parse_filter(text)
     assert test is not None
-    return test(Candidate("t", 3, record, Schemas(None)))
+    return test(Candidate("t", 3, record, Schemas(None, Runtime(FakeClock()))))
 
 
 @pytest.mark.parametrize(
@@ -106,7 +108,7 @@ def test_any_text_is_a_filter_or_refused(text: str) -> None:
         test = parse_filter(text)
     except ConsoleError:
         return
-    assert test is None or test(Candidate("t", 0, RECORD, Schemas(None))) in (True, False)
+    assert test is None or test(Candidate("t", 0, RECORD, Schemas(None, Runtime(FakeClock())))) in (True, False)
 
 
 @given(st.text(min_size=1).filter(str.strip))

@@ -27,6 +27,7 @@ from klamm.kproto.schema import ZERO_UUID
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from klamm.runtime.steps import do_at_once
 from tests.clock import FakeClock
 
@@ -230,12 +231,12 @@ class GroupLab:
         self.clock = FakeClock()
         self.entropy = SeededEntropy(1)
         self.partition = FakePartition()
-        self.coordinator = GroupCoordinator(settings, self.clock, self.entropy, lambda: 1)
+        self.coordinator = GroupCoordinator(settings, Runtime(self.clock), self.entropy, lambda: 1)
         self.coordinator.on_leadership(0, self.partition)
 
     def restart(self) -> None:
         self.coordinator.close()
-        self.coordinator = GroupCoordinator(self.settings, self.clock, self.entropy, lambda: 1)
+        self.coordinator = GroupCoordinator(self.settings, Runtime(self.clock), self.entropy, lambda: 1)
         self.coordinator.on_leadership(0, self.partition)
 
     @property

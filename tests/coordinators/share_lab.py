@@ -14,6 +14,7 @@ from klamm.kproto.metadata_records import PartitionRecord, RemoveTopicRecord, To
 from klamm.kproto.records import batches, iter_records
 from klamm.kproto.share_state_records import ShareSnapshotKey
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
+from klamm.runtime.runtime import Runtime
 from klamm.server.config.broker_config import BrokerConfig
 from tests.clock import FakeClock
 from tests.coordinators.group_lab import FakePartition, result
@@ -65,7 +66,7 @@ class ShareLab:
 
     def start(self) -> ShareCoordinator:
         """Another coordinator takes over the partition."""
-        self.coordinator = ShareCoordinator(self._settings, self.clock, lambda: 1, lambda: self.image)
+        self.coordinator = ShareCoordinator(self._settings, Runtime(self.clock), lambda: 1, lambda: self.image)
         self.coordinator.on_leadership(0, self.partition)
         return self.coordinator
 

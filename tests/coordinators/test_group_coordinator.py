@@ -16,6 +16,7 @@ from klamm.coordinators.groups.group_settings import (
 )
 from klamm.kproto import errors
 from klamm.runtime.entropy import SeededEntropy
+from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
 from tests.coordinators.group_lab import FakePartition, GroupLab, result
 from tests.server.handlers.group_requests import commit, forget, heartbeat, join, leave, sync
@@ -61,7 +62,7 @@ async def test_the_empty_group_id_is_for_offsets_only(lab: GroupLab) -> None:
 
 
 async def test_groups_are_spread_over_partitions() -> None:
-    coordinator = GroupCoordinator(GroupSettings(), FakeClock(), SeededEntropy(1), lambda: 3)
+    coordinator = GroupCoordinator(GroupSettings(), Runtime(FakeClock()), SeededEntropy(1), lambda: 3)
     partitions = [FakePartition() for _ in range(3)]
     for index, partition in enumerate(partitions):
         coordinator.on_leadership(index, partition)
@@ -81,7 +82,7 @@ async def test_groups_are_spread_over_partitions() -> None:
 
 
 async def test_deletions_wait_for_the_slowest_partition() -> None:
-    coordinator = GroupCoordinator(GroupSettings(), FakeClock(), SeededEntropy(1), lambda: 3)
+    coordinator = GroupCoordinator(GroupSettings(), Runtime(FakeClock()), SeededEntropy(1), lambda: 3)
     partitions = [FakePartition() for _ in range(3)]
     for index, partition in enumerate(partitions):
         partition.commits = False
@@ -102,7 +103,7 @@ async def test_deletions_wait_for_the_slowest_partition() -> None:
 
 async def test_the_number_of_partitions_stays_while_the_broker_runs() -> None:
     count = 3
-    coordinator = GroupCoordinator(GroupSettings(), FakeClock(), SeededEntropy(1), lambda: count)
+    coordinator = GroupCoordinator(GroupSettings(), Runtime(FakeClock()), SeededEntropy(1), lambda: count)
     assert coordinator.partition_for("g1") == 2
     count = 50
     before = coordinator.partition_for("g1")

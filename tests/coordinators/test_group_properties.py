@@ -20,6 +20,7 @@ from klamm.coordinators.runtime.shard import ShardSettings
 from klamm.kproto import errors
 from klamm.kproto.group_records import GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue
 from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from tests.coordinators.group_lab import SETTINGS, GroupLab, Member, subscription
 
 GROUPS = ("g", "h")
@@ -161,7 +162,7 @@ class World:
 
 
 def replayed(lab: GroupLab) -> GroupShard:
-    shard = GroupShard(lab.settings, lab.clock, lab.entropy)
+    shard = GroupShard(lab.settings, Runtime(lab.clock), lab.entropy)
     for _ in load(shard, lab.partition, ShardSettings("", GROUP_RECORD_TYPES)):
         pass
     return shard

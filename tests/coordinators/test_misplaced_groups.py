@@ -7,6 +7,7 @@ import pytest
 from klamm.coordinators.groups.group_coordinator import GroupCoordinator
 from klamm.kproto import errors
 from klamm.runtime.entropy import SeededEntropy
+from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
 from tests.coordinators.group_lab import SETTINGS, FakePartition, GroupLab
 
@@ -25,7 +26,7 @@ async def old_log() -> tuple[GroupLab, FakePartition]:
 
 
 def coordinator(clock: FakeClock) -> GroupCoordinator:
-    return GroupCoordinator(SETTINGS, clock, SeededEntropy(1), lambda: 3)
+    return GroupCoordinator(SETTINGS, Runtime(clock), SeededEntropy(1), lambda: 3)
 
 
 @pytest.mark.parametrize("order", [(0, 1, 2), (2, 1, 0)])

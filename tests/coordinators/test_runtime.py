@@ -21,10 +21,10 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.schema import Message, int32, string
-from klamm.log.machine import Decision
+from klamm.log.machine import Decision, SetTimer
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.reply import Reply
-from klamm.runtime.timers import SetTimer
+from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
 from tests.coordinators.group_lab import FakePartition, deletion
 
@@ -116,7 +116,7 @@ class Lab:
         self.partition = partition or UnreadablePartition()
         self.image = EMPTY
         self.runtime: CoordinatorRuntime[CounterShard] = CoordinatorRuntime(
-            SETTINGS, CounterShard, self.clock, lambda: 1, lambda: self.image
+            SETTINGS, CounterShard, Runtime(self.clock), lambda: 1, lambda: self.image
         )
         self.runtime.on_leadership(0, self.partition)
 

@@ -19,6 +19,7 @@ from klamm.kproto.metadata_records import FeatureLevelRecord, PartitionRecord, R
 from klamm.kproto.records import batches, iter_records
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
 from tests.coordinators.group_lab import FakePartition, result
 
@@ -113,7 +114,7 @@ class TransactionLab:
     def start(self) -> TransactionCoordinator:
         """Another coordinator takes over the partition."""
         ports = CoordinatorPorts(lambda: 1, lambda: self.image, self.new_id, self.leaders.__getitem__)
-        self.coordinator = TransactionCoordinator(self._settings, self.clock, ports)
+        self.coordinator = TransactionCoordinator(self._settings, Runtime(self.clock), ports)
         self.coordinator.on_leadership(0, self.partition)
         return self.coordinator
 

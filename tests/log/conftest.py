@@ -17,6 +17,7 @@ from klamm.log.partition import recovery
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import InlineIo, IoThread
+from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
 from tests.log.data_directory import make_data_directory
 
@@ -45,7 +46,7 @@ class Lab:
         return LogDirs(
             paths or ("/data",),
             disk=self.disk,
-            clock=self.clock,
+            runtime=Runtime(self.clock),
             entropy=self.entropy,
             writer=self.writer,
             flusher=self.flusher,

@@ -15,6 +15,7 @@ from klamm.log.disk.disk import RealDisk, RealFile
 from klamm.log.log_config import LogConfig
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
 
 
@@ -41,7 +42,9 @@ def is_open(file: RealFile) -> bool:
 
 def test_retention_and_deletion_close_the_files_first(tmp_path: Path) -> None:
     io, clock = InlineIo(), FakeClock()
-    dirs = LogDirs([str(tmp_path)], disk=BusyDisk(), clock=clock, entropy=SeededEntropy(1), writer=io, flusher=io)
+    dirs = LogDirs(
+        [str(tmp_path)], disk=BusyDisk(), runtime=Runtime(clock), entropy=SeededEntropy(1), writer=io, flusher=io
+    )
     dirs.open()
     dirs.format("cluster", 1)
     dirs.load()

@@ -57,7 +57,7 @@ def test_a_batch_that_a_waiting_producer_sends_meanwhile_is_kept(lab: Any) -> No
     log = lab.open()
     lab.append(log, lab.batch(producer_id=1, producer_epoch=0, base_sequence=0, transactional=True))
     large = lab.append(log, lab.batch(size=300_000))
-    large.written.add_done_callback(lambda _: lab.append(log))
+    large.written.then(lambda _: lab.append(log))
     key, value = records.control_key(records.CONTROL_ABORT), struct.pack(">hi", 0, 0)
     marker = records.build_batch(
         [Record(0, 0, key, value)], producer_id=1, producer_epoch=0, transactional=True, control=True

@@ -21,6 +21,7 @@ from klamm.log.partition import retention
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.io_thread import DeferredIo, ThreadIo
+from klamm.runtime.runtime import Runtime
 
 ID = b"\x11" * 16
 OTHER = b"\x22" * 16
@@ -354,8 +355,8 @@ def test_a_new_partition_waits_for_jobs_of_an_old_one(lab: Any) -> None:
     assert dirs.settling("t", 1) is None
     steps = 0
     while (left := dirs.settling("t", 0)) is not None:
-        assert dirs.settling("t", 1) is None and not left.done()
-        while not left.done():
+        assert dirs.settling("t", 1) is None and not left.is_resolved
+        while not left.is_resolved:
             io.run_one()
         steps += 1
     assert steps == 2 and len(io) == 0
@@ -374,7 +375,7 @@ def test_a_write_pending_at_the_deletion_does_not_reach_the_new_partition(lab: A
     old.flush()
     dirs.delete("t", 0)
     while waits and (left := dirs.settling("t", 0)) is not None:
-        if not left.done():
+        if not left.is_resolved:
             writer.run_one()
     new = dirs.create("t", 0, OTHER, LogConfig())
     writer.run_all()
@@ -430,10 +431,10 @@ def test_checkpoints_share_writes_and_none_overtakes_another(lab: Any) -> None:
     later = [checkpoints.write([checkpoint.HIGH_WATERMARK]) for _ in range(5)]
     assert len(io) == 1
     io.run_one()
-    assert first.done() and lab.disk.read(path).endswith(b"t 0 0\n") and len(io) == 1
+    assert first.is_resolved and lab.disk.read(path).endswith(b"t 0 0\n") and len(io) == 1
     lab.append(log, lab.batch(3))
     io.run_one()
-    assert all(each.done() for each in later) and lab.disk.read(path).endswith(b"t 0 3\n") and len(io) == 0
+    assert all(each.is_resolved for each in later) and lab.disk.read(path).endswith(b"t 0 3\n") and len(io) == 0
 
 
 def test_the_cleaners_offsets_are_checkpointed(lab: Any) -> None:
@@ -506,7 +507,7 @@ async def test_real_files_and_threads(tmp_path: Path) -> None:
         return LogDirs(
             [str(tmp_path / "data")],
             disk=RealDisk(),
-            clock=SystemClock(loop),
+            runtime=Runtime(SystemClock(loop)),
             entropy=SystemEntropy(),
             writer=writer,
             flusher=flusher,
@@ -518,7 +519,7 @@ async def test_real_files_and_threads(tmp_path: Path) -> None:
     dirs.format("cluster", 1)
     dirs.load()
     log = dirs.create("t", 0, ID, config)
-    now_ms = dirs.clock.time_ms()
+    now_ms = dirs.runtime.clock.time_ms()
     rows = [records.Record(0, now_ms, b"k", bytes([n % 251]) * (90_000 if n % 3 else 10)) for n in range(60)]
     completions = []
     for row in rows:

@@ -20,6 +20,7 @@ from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
 
 ID = b"\x11" * 16
@@ -187,7 +188,7 @@ def test_several_threads(tmp_path: Path, monkeypatch: Any) -> None:
         return LogDirs(
             [str(tmp_path / name) for name in "ab"],
             disk=RealDisk(),
-            clock=FakeClock(),
+            runtime=Runtime(FakeClock()),
             entropy=SeededEntropy(1),
             writer=io,
             flusher=io,

@@ -20,6 +20,7 @@ from klamm.log.log_config import LogConfig
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
 
 ID = b"\x11" * 16
@@ -200,7 +201,9 @@ def test_the_same_directory_twice(lab: Any, tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to("data")
     io = InlineIo()
     paths = [str(tmp_path / "data"), str(tmp_path / "link")]
-    dirs = LogDirs(paths, disk=RealDisk(), clock=FakeClock(), entropy=SeededEntropy(1), writer=io, flusher=io)
+    dirs = LogDirs(
+        paths, disk=RealDisk(), runtime=Runtime(FakeClock()), entropy=SeededEntropy(1), writer=io, flusher=io
+    )
     with pytest.raises(LogDirError, match=r"link is in use .*already locked by this process"):
         dirs.open()
 
@@ -210,7 +213,9 @@ def test_directories_on_a_real_disk(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("x")
     io = InlineIo()
     paths = [str(tmp_path / name) for name in ("file", "deep/er/data")]
-    dirs = LogDirs(paths, disk=RealDisk(), clock=FakeClock(), entropy=SeededEntropy(1), writer=io, flusher=io)
+    dirs = LogDirs(
+        paths, disk=RealDisk(), runtime=Runtime(FakeClock()), entropy=SeededEntropy(1), writer=io, flusher=io
+    )
     assert dirs.open() is None
     dirs.format("cluster", 1)
     dirs.load()
@@ -266,7 +271,7 @@ def test_a_directory_for_the_metadata_alone(lab: Any) -> None:
         return LogDirs(
             ["/a", "/b"],
             disk=lab.disk,
-            clock=lab.clock,
+            runtime=Runtime(lab.clock),
             entropy=lab.entropy,
             writer=io,
             flusher=io,

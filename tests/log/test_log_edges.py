@@ -23,7 +23,7 @@ def test_a_close_finishes_a_truncation_and_the_appends_that_wait_for_it(lab):
     large = records.build_batch([records.Record(2, 0, None, bytes(900_000))], base_offset=2, partition_leader_epoch=1)
     written = log.append_as_follower(memoryview(large)).written
     log.close()
-    assert written.done() and written.exception() is None
+    assert written.is_resolved and written.error is None
     again = lab.open(recovery_point=0)
     assert (again.log_end_offset, again.epochs.latest_epoch) == (3, 1)
 
@@ -34,7 +34,7 @@ def test_files_are_closed_only_after_their_writes(lab, tmp_path):
     written = lab.append(log, lab.batch(size=900_000)).written
     log.close_files()
     lab.writer.run_all()
-    assert written.exception() is None
+    assert written.error is None
     assert (tmp_path / f"t-0/{0:020}.log").stat().st_size > 900_000
 
 

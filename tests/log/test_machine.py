@@ -10,9 +10,8 @@ import pytest
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.log.machine import Decision, Driver
+from klamm.log.machine import CancelTimer, Decision, Driver, KeyedCommand, SetTimer
 from klamm.runtime.reply import Reply
-from klamm.runtime.timers import CancelTimer, SetTimer
 from tests.clock import FakeClock
 
 
@@ -294,3 +293,12 @@ async def test_only_lasting_timers_of_a_refused_command_are_set(bench: Bench) ->
     bench.log.refuse = 0
     bench.clock.advance(10)
     assert bench.machine.applied == ["kept", "replaced"]
+
+
+def test_one_command_can_serve_many_timers() -> None:
+    clock, fired = FakeClock(), []
+    driver: Driver[str] = Driver(ListMachine(), ListLog(), clock)
+    command = KeyedCommand(lambda key: Decision(fired.append(key)))
+    driver.execute(lambda: Decision(None, (), [SetTimer(key, 10, command) for key in ("a", "b")]))
+    clock.advance(10)
+    assert fired == ["a", "b"]

@@ -141,8 +141,8 @@ def test_large_batches_are_readable_once_written(lab: Any) -> None:
     log.advance_high_watermark()
     assert log.read(0, 1 << 20).data == b""
     done: list[str] = []
-    first.written.add_done_callback(lambda _: done.append("first"))
-    second.written.add_done_callback(lambda _: done.append("second"))
+    first.written.then(lambda _: done.append("first"))
+    second.written.then(lambda _: done.append("second"))
     writer.run_one()
     assert done == ["first"] and log.log_end_offset == 1
     log.advance_high_watermark()
@@ -162,9 +162,9 @@ def test_a_duplicate_of_a_pending_write_waits_for_it(lab: Any) -> None:
     fields = {"producer_id": 1, "producer_epoch": 0, "base_sequence": 0, "size": 300_000}
     log.append_as_leader(lab.batch(1, **fields), 0, now_ms=lab.clock.time_ms())
     again = log.append_as_leader(lab.batch(1, **fields), 0, now_ms=lab.clock.time_ms())
-    assert again.is_duplicate and again.written is not None and not again.written.done()
+    assert again.is_duplicate and again.written is not None and not again.written.is_resolved
     writer.run_all()
-    assert again.written.done()
+    assert again.written.is_resolved
 
 
 def test_a_roll_with_pending_writes(lab: Any) -> None:
@@ -196,8 +196,8 @@ def test_a_failed_write_takes_the_directory_offline(lab: Any, monkeypatch: pytes
     writer.fail_next(OSError(28, "No space left on device"))  # its job has the method from before
     writer.run_all()
     for completion in (written, behind):
-        assert isinstance(completion.exception(), KafkaError)
-        assert completion.exception().code == errors.KAFKA_STORAGE_ERROR
+        assert isinstance(completion.error, KafkaError)
+        assert completion.error.code == errors.KAFKA_STORAGE_ERROR
     assert log.is_offline and log.log_end_offset == 1
     for call in (lambda: lab.append(log), lambda: log.read(0, 100)):
         with pytest.raises(KafkaError) as caught:

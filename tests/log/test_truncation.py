@@ -66,10 +66,10 @@ def test_memory_at_once_and_appends_behind_the_files(lab: Any, cut_to: int) -> N
     assert offsets(log) == list(range(cut_to))
     assert before == {name: lab.disk.read(f"/data/t-0/{name}") for name in before}, "no file has changed"
     appended = log.append_as_follower(fetched(lab, cut_to, 20))
-    assert (appended.base_offset, log.log_end_offset) == (cut_to, cut_to) and not appended.written.done()
+    assert (appended.base_offset, log.log_end_offset) == (cut_to, cut_to) and not appended.written.is_resolved
     assert log.has_pending_writes and log.last_write is appended.written
     flusher.run_all()
-    assert appended.written.done() and appended.written.exception() is None
+    assert appended.written.is_resolved and appended.written.error is None
     log.advance_high_watermark()
     assert offsets(log) == list(range(cut_to + 1)) and log.epochs.latest_epoch == 20
     for again in (lab.open(recovery_point=0), log):
@@ -87,7 +87,7 @@ def test_a_new_leader_does_not_wait_for_a_turn(lab: Any) -> None:
     log.truncate_to(4, wait=False)
     log.truncate_to(3, wait=False)
     written = log.append_as_follower(fetched(lab, 3, 1)).written
-    assert lab.append(log, epoch=2).base_offset == 4 and written.done()
+    assert lab.append(log, epoch=2).base_offset == 4 and written.is_resolved
     assert offsets(log) == [0, 1, 2, 3, 4] and not log.truncation.cuts
 
 
@@ -120,7 +120,7 @@ def test_a_new_leader_does_not_take_what_the_last_one_still_sends(lab: Any) -> N
     log.truncate_to(4, wait=False)
     written = log.append_as_follower(fetched(lab, 4, 3)).written
     log.begin_epoch(5)
-    assert written.done() and written.exception() is not None and not log.has_pending_writes
+    assert written.is_resolved and written.error is not None and not log.has_pending_writes
     flusher.run_all()
     lab.append(log, epoch=5)
     assert log.epochs.entries() == [(1, 0), (2, 2), (3, 3), (5, 4)] and offsets(log) == [0, 1, 2, 3, 4]
@@ -136,7 +136,7 @@ def test_a_log_that_is_closed_ends_what_waits_for_it(lab: Any) -> None:
     written = log.append_as_follower(fetched(lab, 2, 1)).written
     lab.disk.rename(log.directory, "/data/t-0.gone-delete")
     log.close_files()
-    assert written.done() and written.exception() is not None
+    assert written.is_resolved and written.error is not None
     flusher.run_all()
     assert log.log_dir.failure is None
 
@@ -224,13 +224,13 @@ def test_what_fails_on_a_sound_disk_is_done_again(lab: Any, operation: Any) -> N
     written = log.flush()
     disk.fail(operation, errno.EMFILE, times=1)
     flusher.run_all()
-    assert written.done() and written.exception() is None and log.synced_offset == 7
+    assert written.is_resolved and written.error is None and log.synced_offset == 7
     log.truncate_to(4, wait=False)
     appended = log.append_as_follower(fetched(lab, 4, 9))
     disk.fail(operation, errno.EMFILE, times=1)
     flusher.run_all()
     log.advance_high_watermark()
-    assert appended.written.exception() is None and offsets(log) == [0, 1, 2, 3, 4]
+    assert appended.written.error is None and offsets(log) == [0, 1, 2, 3, 4]
     assert disk.read("/data/t-0/leader-epoch-checkpoint") == b"0\n4\n0 0\n1 1\n2 2\n3 3\n"
 
 

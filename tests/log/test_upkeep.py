@@ -165,12 +165,12 @@ class TestFlush:
         lab.flusher = flusher = DeferredIo()
         log = lab.open({"flush.messages": 1})
         written = [log.append_as_leader(lab.batch(), 0, now_ms=lab.clock.time_ms()).written for _ in range(5)]
-        assert len(flusher) == 1 and not any(w.done() for w in written)
+        assert len(flusher) == 1 and not any(w.is_resolved for w in written)
         flusher.run_one()
-        assert [w.done() for w in written] == [True, False, False, False, False]
+        assert [w.is_resolved for w in written] == [True, False, False, False, False]
         assert len(flusher) == 1
         flusher.run_one()
-        assert all(w.done() for w in written) and not len(flusher) and log.recovery_point == 5
+        assert all(w.is_resolved for w in written) and not len(flusher) and log.recovery_point == 5
 
     def test_records_are_not_readable_before_their_sync(self, lab: Any) -> None:
         """As in Kafka, where an append returns after the sync, and the high watermark advances after that."""
@@ -200,9 +200,9 @@ class TestFlush:
         batch = {"producer_id": 1, "producer_epoch": 0, "base_sequence": 0}
         first, again = lab.append(log, lab.batch(**batch)), lab.append(log, lab.batch(**batch))
         assert again.is_duplicate and again.base_offset == 0
-        assert not first.written.done() and not again.written.done()
+        assert not first.written.is_resolved and not again.written.is_resolved
         flusher.run_all()
-        assert first.written.done() and again.written.done()
+        assert first.written.is_resolved and again.written.is_resolved
         later = lab.append(log, lab.batch(**batch))
         assert later.is_duplicate and later.written is None
 
@@ -213,7 +213,7 @@ class TestFlush:
         writer.fail_next(OSError(5, "Input/output error"))
         writer.run_all()
         flusher.run_all()
-        assert written.done() and written.exception().code == errors.KAFKA_STORAGE_ERROR
+        assert written.is_resolved and written.error.code == errors.KAFKA_STORAGE_ERROR
 
     def test_the_recovery_point_waits_for_the_indexes_of_sealed_segments(self, lab: Any) -> None:
         lab.flusher = flusher = DeferredIo()
@@ -246,9 +246,9 @@ class TestFlush:
         written = log.append_as_leader(lab.batch(size=300_000), 0, now_ms=lab.clock.time_ms()).written
         assert not len(flusher)
         writer.run_all()
-        assert not written.done() and log.log_end_offset == 1 and log.recovery_point == 0
+        assert not written.is_resolved and log.log_end_offset == 1 and log.recovery_point == 0
         flusher.run_all()
-        assert written.done() and log.recovery_point == 1
+        assert written.is_resolved and log.recovery_point == 1
 
     def test_flush_ms(self, lab: Any) -> None:
         log = lab.open({"flush.ms": 1000})
@@ -270,9 +270,9 @@ class TestFlush:
 
         monkeypatch.setattr(type(log.active_segment.file), "fsync", fail)
         written = log.append_as_leader(lab.batch(), 0, now_ms=lab.clock.time_ms()).written
-        assert written.exception().code == errors.KAFKA_STORAGE_ERROR
+        assert written.error.code == errors.KAFKA_STORAGE_ERROR
         assert log.is_offline and log.recovery_point == 0
-        assert log.flush().exception().code == errors.KAFKA_STORAGE_ERROR
+        assert log.flush().error.code == errors.KAFKA_STORAGE_ERROR
         assert len(calls) == 1, "a failed fsync is never retried"
         with pytest.raises(KafkaError):
             lab.append(log)

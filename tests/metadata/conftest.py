@@ -32,6 +32,7 @@ from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import DeferredIo, InlineIo
 from klamm.runtime.network import TcpNetwork
 from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.network.controller_channel import ControllerChannel
 
@@ -223,7 +224,7 @@ class Lab:
         log_dirs = LogDirs(
             [self.path],
             disk=disk or self.disk,
-            clock=self.clock,
+            runtime=Runtime(self.clock),
             entropy=self.entropy,
             writer=InlineIo(),
             flusher=InlineIo() if flusher is None else flusher,
@@ -231,7 +232,7 @@ class Lab:
         storage = open_storage(log_dirs, options or FormatOptions(1, "test-cluster"))
         log_dirs.load()
         settings = settings or MetadataSettings(max_idle_interval_ms=0)
-        node = MetadataNode(storage, settings, log_dirs, self.rules, self.clock, self.entropy, self.channels)
+        node = MetadataNode(storage, settings, log_dirs, self.rules, self.entropy, self.channels)
         running = Running(self, log_dirs, node)
         node.add_publisher(lambda delta, image: running.published.append((delta, image)))
         return running

@@ -14,13 +14,19 @@ from klamm.metadata.raft.replica_events import Truncate
 from klamm.metadata.replication import MetadataReplication
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import DeferredIo, InlineIo
+from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
 
 
 def test_the_log_of_a_former_leader_with_pending_writes_is_truncated() -> None:
     writer = DeferredIo()
     dirs = LogDirs(
-        ["/data"], disk=MemoryDisk(), clock=FakeClock(), entropy=SeededEntropy(1), writer=writer, flusher=InlineIo()
+        ["/data"],
+        disk=MemoryDisk(),
+        runtime=Runtime(FakeClock()),
+        entropy=SeededEntropy(1),
+        writer=writer,
+        flusher=InlineIo(),
     )
     dirs.open()
     log = dirs.open_metadata_log(metadata_log_config())

@@ -14,6 +14,7 @@ from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
 from klamm.metadata.snapshot_file import decode_snapshot
 from klamm.metadata.storage_format import FormatOptions, StorageError, bootstrap_records, open_storage
 from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.runtime import Runtime
 
 HERE = (VoterEndpoint("CONTROLLER", "h", 1),)
 ELR = "eligible.leader.replicas.version"
@@ -24,7 +25,7 @@ VOTERS_FILE = "/a/__cluster_metadata-0/00000000000000000000-0000000000.checkpoin
 def dirs(lab: Any) -> Any:
     def make(*paths: str) -> LogDirs:
         return LogDirs(
-            paths, disk=lab.disk, clock=lab.clock, entropy=lab.entropy, writer=InlineIo(), flusher=InlineIo()
+            paths, disk=lab.disk, runtime=Runtime(lab.clock), entropy=lab.entropy, writer=InlineIo(), flusher=InlineIo()
         )
 
     return make

@@ -14,6 +14,7 @@ from klamm.registry.api import V1, RegistryApi
 from klamm.registry.schema_store import SchemaStore
 from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
 from tests.coordinators.group_lab import FakePartition
 
@@ -33,7 +34,7 @@ class Registry:
     def __init__(self, partition: FakePartition | None = None) -> None:
         self.partition = partition or FakePartition()
         self.clock = FakeClock()
-        self.store = SchemaStore(self.clock, InlineIo)
+        self.store = SchemaStore(Runtime(self.clock, new_io=lambda *_: InlineIo()))
         self.store.on_leadership(self.partition)
         self.api = RegistryApi(self.store)
 

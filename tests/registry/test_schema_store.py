@@ -19,6 +19,7 @@ from klamm.registry.state import RegistryState
 from klamm.registry.stored_schema import SchemaContent
 from klamm.runtime.io_thread import DeferredIo
 from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
 from tests.coordinators.group_lab import FakePartition
 from tests.counting import bytecodes
@@ -109,7 +110,7 @@ def test_a_schema_that_is_too_large_is_the_error_of_the_client() -> None:
 
 def test_requests_wait_for_the_topic() -> None:
     clock = FakeClock()
-    store = SchemaStore(clock, DeferredIo)
+    store = SchemaStore(Runtime(clock))
     api = RegistryApi(store)
     first = api(Request("GET", "/subjects"))
     clock.advance(WAIT_MS)
@@ -132,7 +133,7 @@ def test_another_leader_goes_on_with_the_next_id() -> None:
 
 def test_a_large_schema_is_parsed_on_a_thread_and_keeps_the_order() -> None:
     clock, thread = FakeClock(), DeferredIo()
-    store = SchemaStore(clock, lambda: thread)
+    store = SchemaStore(Runtime(clock, new_io=lambda *_: thread))
     api = RegistryApi(store)
     store.on_leadership(FakePartition())
     fields = ",".join(f'{{"name":"f{i}","type":"int"}}' for i in range(2000))
@@ -152,7 +153,7 @@ def test_a_large_schema_is_parsed_on_a_thread_and_keeps_the_order() -> None:
 
 def test_a_small_schema_is_compared_with_a_large_one_on_the_thread() -> None:
     clock, thread = FakeClock(), DeferredIo()
-    store = SchemaStore(clock, lambda: thread)
+    store = SchemaStore(Runtime(clock, new_io=lambda *_: thread))
     api = RegistryApi(store)
     store.on_leadership(FakePartition())
     large = {"type": "enum", "name": "E", "symbols": [f"S{i}" for i in range(5000)]}
@@ -167,7 +168,7 @@ def test_a_small_schema_is_compared_with_a_large_one_on_the_thread() -> None:
 
 def test_a_decision_of_an_earlier_leadership_is_dropped() -> None:
     clock, thread, partition = FakeClock(), DeferredIo(), FakePartition()
-    store = SchemaStore(clock, lambda: thread)
+    store = SchemaStore(Runtime(clock, new_io=lambda *_: thread))
     api = RegistryApi(store)
     store.on_leadership(partition)
     large = json.dumps({"schema": '"int"', "more": "x" * 100_000}).encode()
@@ -182,7 +183,7 @@ def test_a_decision_of_an_earlier_leadership_is_dropped() -> None:
 
 def test_requests_behind_a_long_one_end_if_this_node_stays_without_the_topic() -> None:
     clock, thread = FakeClock(), DeferredIo()
-    store = SchemaStore(clock, lambda: thread)
+    store = SchemaStore(Runtime(clock, new_io=lambda *_: thread))
     api = RegistryApi(store)
     store.on_leadership(FakePartition())
     api(Request("POST", "/subjects/a/versions", body=json.dumps({"schema": '"int"', "more": "x" * 100_000}).encode()))
@@ -209,7 +210,7 @@ def test_stored_schemas_are_formatted_and_compared_on_the_thread() -> None:
     for version in range(1, 31):
         text = json.dumps({"type": "enum", "name": f"E{version}", "symbols": [f"S{i}" for i in range(100)]})
         append(partition, schema("a", version, version, text))
-    store = SchemaStore(clock, lambda: thread)
+    store = SchemaStore(Runtime(clock, new_io=lambda *_: thread))
     api = RegistryApi(store)
     store.on_leadership(partition)
     assert isinstance(api(Request("GET", "/schemas/ids/1")), Response)

@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 import pytest
 
-from klamm.runtime.io_thread import Completion, DeferredIo, InlineIo, LanesIo, ThreadIo
+from klamm.runtime.io_thread import DeferredIo, InlineIo, LanesIo, ThreadIo
 
 
 async def test_thread_keeps_the_order_and_returns_to_the_loop() -> None:
@@ -150,28 +150,6 @@ def test_inline_and_deferred() -> None:
     io.fail_next(error)
     io.run_all()
     assert done[4:] == [error, 1, None], "only the next job fails, and does nothing"
-
-
-async def test_completion() -> None:
-    completion = Completion()
-    calls: list[object] = []
-    completion.add_done_callback(calls.append)
-    waiting = asyncio.ensure_future(_wait(completion))
-    await asyncio.sleep(0)
-    assert not completion.done() and not calls
-    completion.finish()
-    assert calls == [completion] and completion.exception() is None
-    completion.add_done_callback(calls.append)
-    assert len(calls) == 2
-    await waiting
-    failed = Completion()
-    failed.finish(OSError(5, "EIO"))
-    with pytest.raises(OSError):
-        await failed
-
-
-async def _wait(completion: Completion) -> None:
-    await completion
 
 
 def test_draining_one_lane_does_not_wait_for_others() -> None:

@@ -167,3 +167,19 @@ async def test_a_peer_that_has_closed_only_its_side_gets_the_response() -> None:
         assert await reader.read() == frame(b"one")
         await eventually(lambda: listener.connection_count == 0)
         writer.close()
+
+
+async def test_a_reply_can_be_awaited() -> None:
+    async def wait(reply: Reply[int]) -> int:
+        return await reply
+
+    reply, failed, error = Reply[int](), Reply[int](), OSError(5, "EIO")
+    waiting = asyncio.ensure_future(wait(reply))
+    await asyncio.sleep(0)
+    assert not waiting.done() and reply.error is None
+    reply.resolve(7)
+    assert await waiting == 7 and reply.error is None
+    failed.resolve(error)
+    assert failed.error is error
+    with pytest.raises(OSError):
+        await failed

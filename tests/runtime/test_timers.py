@@ -1,4 +1,4 @@
-"""Timers of state machines: they fire at their times, whatever is set, moved or cancelled before."""
+"""Timers fire at their times, whatever is set, moved or cancelled before."""
 
 from __future__ import annotations
 
@@ -7,8 +7,7 @@ import weakref
 from hypothesis import given
 from hypothesis import strategies as st
 
-from klamm.log.machine import Decision
-from klamm.runtime.timers import KeyedCommand, SetTimer, Timers
+from klamm.runtime.timers import Timers
 from tests.clock import FakeClock
 
 
@@ -19,7 +18,7 @@ class Lab:
         self.timers = Timers(self.clock, lambda key, command: self.fired.append((str(key), self.clock.monotonic_ms())))
 
     def set(self, key: str, delay_ms: float) -> None:
-        self.timers.set(SetTimer(key, delay_ms, lambda: None))  # type: ignore[arg-type, return-value]
+        self.timers.set(key, delay_ms, None)
 
 
 def test_timers_fire_in_the_order_of_their_times() -> None:
@@ -49,25 +48,34 @@ def test_many_timers_need_one_of_the_clock() -> None:
     assert (len(lab.timers), lab.clock.pending) == (0, 0)
 
 
-def test_one_command_can_serve_many_timers() -> None:
-    clock = FakeClock()
-    timers = Timers(clock, lambda _, command: fired.append(command().response))
-    fired: list[str] = []
-    command = KeyedCommand(lambda key: Decision(f"{key} is due"))
-    for key in ("a", "b"):
-        timers.set(SetTimer(key, 10, command))
+def test_due_timers_can_be_taken_together() -> None:
+    clock, ended = FakeClock(), []
+    timers: Timers[str, None] = Timers(clock, lambda key, _: ended.append([key, *timers.take_due()]))
+    for key, delay_ms in (("long", 1000), ("short", 10), ("as short", 10), ("extended", 10), ("extended", 500)):
+        timers.set(key, delay_ms, None)
     clock.advance(10)
-    assert fired == ["a is due", "b is due"]
+    assert ended == [["short", "as short"]]
+    timers.set("between", 100, None)
+    clock.advance(990)
+    assert ended[1:] == [["between"], ["extended"], ["long"]] and clock.pending == 0
+
+
+def test_nothing_fires_after_close() -> None:
+    lab = Lab()
+    lab.set("a", 10)
+    lab.timers.close()
+    lab.clock.advance(20)
+    assert (lab.fired, lab.clock.pending) == ([], 0)
 
 
 def test_a_cancelled_timer_keeps_no_command() -> None:
     lab = Lab()
 
-    def command() -> Decision[None, None]:
-        return Decision(None)
+    def command() -> None:
+        pass
 
     lab.set("other", 10)
-    lab.timers.set(SetTimer("a", 20, command))
+    lab.timers.set("a", 20, command)
     kept = weakref.ref(command)
     del command
     lab.timers.cancel("a")

@@ -19,6 +19,7 @@ from klamm.metadata.storage_format import StorageError
 from klamm.runtime.clock import StoppedClock
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.runtime import Runtime
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
 from tests.served_node import ServedNode
@@ -134,7 +135,9 @@ async def test_both_names_work_where_case_counts_and_a_copy_of_them_is_refused()
 def test_a_broker_opens_no_directory_twice_whatever_the_controller_allows() -> None:
     disk: Any = CaselessDisk()
     io = InlineIo()
-    dirs = LogDirs(["/data"], disk=disk, clock=StoppedClock(), entropy=SeededEntropy(1), writer=io, flusher=io)
+    dirs = LogDirs(
+        ["/data"], disk=disk, runtime=Runtime(StoppedClock()), entropy=SeededEntropy(1), writer=io, flusher=io
+    )
     dirs.open()
     dirs.format("cluster", 1)
     dirs.create("Pay", 0, b"1" * 16, LogConfig())

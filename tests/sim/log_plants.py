@@ -14,7 +14,7 @@ from klamm.log.partition.flushing import Flushing
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.log.partition.truncation import Truncation
 from klamm.log.segment.segment import LogSegment
-from klamm.runtime.io_thread import Completion
+from klamm.runtime.reply import Reply
 
 
 @contextmanager
@@ -92,11 +92,11 @@ def answer_before_the_fsync() -> AbstractContextManager[None]:
     flush = Flushing.flush
 
     def answering(self: Flushing, log: PartitionLog, required_offset: int = 0) -> Any:
-        completion = flush(self, log, required_offset)
-        if not completion.done():
+        reply = flush(self, log, required_offset)
+        if not reply.is_resolved:
             self.waiters.clear()
-            completion.finish()
-        return completion
+            reply.resolve(None)
+        return reply
 
     return _patched(Flushing, "flush", answering)
 
@@ -127,11 +127,11 @@ def retention_gives_way() -> AbstractContextManager[None]:
 def append_before_the_cut() -> AbstractContextManager[None]:
     """A truncated log is appended to while its files are still to be cut."""
 
-    def at_once(self: Truncation, append: Callable[[], Any]) -> Completion:
+    def at_once(self: Truncation, append: Callable[[], Any]) -> Reply[None]:
         written = append()
-        completion = Completion()
-        completion.finish()
-        return written or completion
+        reply: Reply[None] = Reply()
+        reply.resolve(None)
+        return written or reply
 
     return _patched(Truncation, "append_when_cut", at_once)
 

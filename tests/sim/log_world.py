@@ -24,7 +24,9 @@ from klamm.log.partition import partition_log, validation
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.log.producers.producer_entry import NO_TXN
 from klamm.runtime.entropy import SeededEntropy
-from klamm.runtime.io_thread import Completion, Done, InlineIo, IoThread, Work
+from klamm.runtime.io_thread import Done, InlineIo, IoThread, Work
+from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
 from tests.sim.log_ledger import Ledger
 
@@ -180,7 +182,7 @@ class World:
         self.dirs = LogDirs(
             self.paths,
             disk=self.disk,
-            clock=self.clock,
+            runtime=Runtime(self.clock),
             entropy=self.entropy,
             writer=self.writer,
             flusher=self.flusher,
@@ -289,18 +291,18 @@ class World:
         self._wait_for_sync(log, ledger, appended.written, appended.last_offset + 1)
         log.advance_high_watermark()
 
-    def _wait_for_sync(self, log: PartitionLog, ledger: Ledger, written: Completion | None, end: int) -> None:
+    def _wait_for_sync(self, log: PartitionLog, ledger: Ledger, written: Reply[None] | None, end: int) -> None:
         """What is acknowledged with `flush.messages=1` is synced."""
         life, cuts = self.counts["rounds"], len(ledger.cut_ends)
 
-        def done(completion: Completion) -> None:
-            if completion.exception() is None and self.counts["rounds"] == life:
+        def done(error: Exception | None) -> None:
+            if error is None and self.counts["rounds"] == life:
                 if log.config.flush_messages == 1:
                     ledger.flushed(end, cuts)
                 log.advance_high_watermark()
 
         if written is not None:
-            written.add_done_callback(done)
+            written.then(done)
         elif log.config.flush_messages == 1:
             ledger.fail(f"the append up to {end} is answered without a sync")
 
@@ -367,12 +369,12 @@ class World:
         end = log.next_offset
         life, cuts = self.counts["rounds"], len(ledger.cut_ends)
 
-        def done(completion: Completion) -> None:
-            if completion.exception() is None and self.counts["rounds"] == life:
+        def done(error: Exception | None) -> None:
+            if error is None and self.counts["rounds"] == life:
                 ledger.flushed(min(end, ledger.end_offset), cuts)
                 self.counts["flushes"] += 1
 
-        log.flush().add_done_callback(done)
+        log.flush().then(done)
 
     def _look(self, topic: str, log: PartitionLog, ledger: Ledger) -> None:
         if not log.has_pending_writes and not log.truncation.cuts:

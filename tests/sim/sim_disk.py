@@ -56,6 +56,10 @@ class SimIo:
         self._lanes: dict[Hashable, deque[tuple[Work, Done]]] = {}
         self._ended: deque[tuple[Done, BaseException | None]] = deque()
 
+    @property
+    def is_idle(self) -> bool:
+        return not self._lanes and not self._ended
+
     def submit(self, work: Work, done: Done, lane: Hashable = None) -> None:
         jobs = self._lanes.setdefault(lane, deque())
         jobs.append((work, done))

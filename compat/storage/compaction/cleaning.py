@@ -23,6 +23,7 @@ from klamm.log.log_config import LogConfig
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.io_thread import ThreadIo
+from klamm.runtime.runtime import Runtime
 
 _TIMEOUT_S = 120.0
 _KEY = (TOPIC, 0)
@@ -144,7 +145,7 @@ async def _by_klamm(
     log_dirs = LogDirs(
         [str(data_dir)],
         disk=RealDisk(),
-        clock=clock,
+        runtime=Runtime(clock),
         entropy=SystemEntropy(),
         writer=ThreadIo("writer", loop.call_soon_threadsafe),
         flusher=ThreadIo("flusher", loop.call_soon_threadsafe),

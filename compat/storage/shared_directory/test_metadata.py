@@ -31,6 +31,7 @@ from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.io_thread import ThreadIo
 from klamm.runtime.network import TcpNetwork
 from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.config_rules import ServerConfigRules
@@ -75,7 +76,7 @@ async def live(kafka: KafkaOnOurs, create: str, *, kill: bool = False) -> Metada
     log_dirs = LogDirs(
         [str(kafka.data_dir)],
         disk=RealDisk(),
-        clock=clock,
+        runtime=Runtime(clock),
         entropy=entropy,
         writer=ThreadIo("writer", post),
         flusher=ThreadIo("flusher", post),
@@ -86,7 +87,7 @@ async def live(kafka: KafkaOnOurs, create: str, *, kill: bool = False) -> Metada
     config = BrokerConfig.load(overrides={"node.id": "1", "log.dirs": str(kafka.data_dir)})
     settings = MetadataSettings(controller_endpoints=(kafka.controller,))
     channels = Channels(TcpNetwork(), clock)
-    node = MetadataNode(storage, settings, log_dirs, ServerConfigRules(config), clock, entropy, channels)
+    node = MetadataNode(storage, settings, log_dirs, ServerConfigRules(config), entropy, channels)
     broker = BrokerLifecycle(
         ControllerChannel(node, channels, "1", 30_000),
         node,

@@ -62,10 +62,10 @@ from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
 from klamm.metadata.features import GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
-from klamm.runtime.clock import Clock
 from klamm.runtime.entropy import Entropy
 from klamm.runtime.reply import Reply, gather, mapped
-from klamm.runtime.steps import Steps, Work, do_at_once, in_parts, waited
+from klamm.runtime.runtime import Runtime
+from klamm.runtime.steps import Scope, Work, do_at_once, in_parts, waited
 
 R = TypeVar("R")
 
@@ -84,7 +84,7 @@ class GroupCoordinator:
     def __init__(
         self,
         settings: GroupSettings,
-        clock: Clock,
+        runtime: Runtime,
         entropy: Entropy,
         partition_count: Callable[[], int],
         image: Callable[[], MetadataImage] = lambda: EMPTY,
@@ -93,11 +93,11 @@ class GroupCoordinator:
         share_states: Callable[[], ShareStates] = _no_share_states,
     ) -> None:
         """`partition_count`: see `CoordinatorRuntime`. `image` returns the current metadata."""
-        self._settings, self._clock, self._image = settings, clock, image
-        self._steps = Steps(lambda: clock)
+        self._settings, self._kafka_clock, self._image = settings, runtime.kafka_clock, image
+        self._steps = Scope(runtime.steps)
         times = TimesByGroup(group_values)
         misplaced = MisplacedGroups(lambda: self.runtime)
-        self.events = events = GroupEvents(clock)
+        self.events = events = GroupEvents(runtime.kafka_clock)
         self.runtime: CoordinatorRuntime[GroupShard] = CoordinatorRuntime(
             ShardSettings(
                 GROUP_METADATA_TOPIC,
@@ -109,7 +109,7 @@ class GroupCoordinator:
             ),
             lambda index, partition: GroupShard(
                 settings,
-                clock,
+                runtime,
                 entropy,
                 lambda: partition.high_watermark,
                 times,
@@ -118,7 +118,7 @@ class GroupCoordinator:
                 misplaced.moves,
                 events,
             ),
-            clock,
+            runtime,
             partition_count,
             image,
         )
@@ -253,7 +253,7 @@ class GroupCoordinator:
 
     def prepare_commit(self, request: OffsetCommitRequest) -> Work[PreparedCommit]:
         """The part of `commit_offsets` that can be done in steps."""
-        return prepare(request, self._clock.time_ms(), self._settings.offset_metadata_max_bytes)
+        return prepare(request, self._kafka_clock.time_ms(), self._settings.offset_metadata_max_bytes)
 
     def commit_offsets(
         self, context: RequestContext, request: OffsetCommitRequest, prepared: PreparedCommit | None = None

@@ -58,8 +58,8 @@ from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import ZERO_UUID, Message
 from klamm.kproto.share_group_records import ShareGroupMetadataKey
 from klamm.log.machine import Decision
-from klamm.runtime.clock import Clock
 from klamm.runtime.entropy import Entropy
+from klamm.runtime.runtime import Runtime
 from klamm.runtime.steps import in_parts
 
 if TYPE_CHECKING:
@@ -75,7 +75,7 @@ class GroupShard:
     def __init__(
         self,
         settings: GroupSettings,
-        clock: Clock,
+        runtime: Runtime,
         entropy: Entropy,
         high_watermark: Callable[[], int] = lambda: 0,
         times: TimesByGroup | None = None,
@@ -85,6 +85,7 @@ class GroupShard:
         events: GroupEvents | None = None,
     ) -> None:
         """`index`: that of the partition. `moves`: see `MisplacedGroups`. `events`: those of all shards."""
+        clock = runtime.kafka_clock
         events = events or GroupEvents(clock)
         self.index, self._moves = index, moves
         self._settings, self._clock = settings, clock
@@ -106,7 +107,7 @@ class GroupShard:
             consumer,
             times or TimesByGroup(default_values),
             removal,
-            PatternRefresh(self.groups, self.topics, consumer.pattern_refresh_interval_ms, clock, hidden_topics),
+            PatternRefresh(self.groups, self.topics, consumer.pattern_refresh_interval_ms, runtime, hidden_topics),
             clock,
             entropy,
         )

@@ -9,8 +9,7 @@ from typing import Final, NamedTuple, TypeAlias
 from klamm.coordinators.groups.member_checks import EpochMember
 from klamm.coordinators.runtime.changes import Changes
 from klamm.coordinators.runtime.coordinator_record import Entry
-from klamm.log.machine import Decision
-from klamm.runtime.timers import KeyedCommand
+from klamm.log.machine import Decision, KeyedCommand
 
 RETRY_MS: Final = 500
 

@@ -6,9 +6,8 @@ from collections.abc import Callable, Hashable
 from typing import Any, TypeVar
 
 from klamm.coordinators.runtime.coordinator_record import Entry
-from klamm.log.machine import Decision
+from klamm.log.machine import CancelTimer, Command, Decision, KeyedCommand, SetTimer
 from klamm.runtime.reply import Reply
-from klamm.runtime.timers import CancelTimer, Command, KeyedCommand, SetTimer
 
 R = TypeVar("R")
 

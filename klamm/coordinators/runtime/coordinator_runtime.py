@@ -22,12 +22,13 @@ from klamm.coordinators.runtime.shard import Shard, ShardSettings
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.log.machine import Decision, Driver
-from klamm.runtime.clock import Clock, Timer
-from klamm.runtime.in_turns import InTurns
+from klamm.runtime.clock import Timer
 from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Lane
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
+    from klamm.runtime.runtime import Runtime
 
 log = logging.getLogger(__name__)
 
@@ -78,7 +79,7 @@ class CoordinatorRuntime(Generic[S]):
         self,
         settings: ShardSettings,
         new_shard: Callable[[int, CoordinatorPartition], S],
-        clock: Clock,
+        runtime: Runtime,
         partition_count: Callable[[], int],
         image: Callable[[], MetadataImage],
     ) -> None:
@@ -86,13 +87,14 @@ class CoordinatorRuntime(Generic[S]):
 
         The number is fixed once this broker leads a partition: keys do not move while it runs.
         """
-        self._settings, self._new_shard, self._clock = settings, new_shard, clock
+        self._settings, self._new_shard = settings, new_shard
+        self._clock, self._kafka_clock = runtime.clock, runtime.kafka_clock
         self._count_partitions, self._image = partition_count, image
         self._partition_count = 0
         self._announced: MetadataImage | None = None
         """The last image that the shards have been passed. Later ones may be queued behind a load."""
         self._led: dict[int, _Led[S]] = {}
-        self._in_turns = InTurns(clock)
+        self._lane = Lane(runtime.steps)
         self.is_closed = False
         self.loads: deque[tuple[float, float]] = deque(maxlen=100)
         """The last ones: when each ended in monotonic time, and how long it took."""
@@ -105,7 +107,7 @@ class CoordinatorRuntime(Generic[S]):
         self._partition_count = self._partition_count or self._count_partitions()
         led: _Led[S] = _Led(index, partition)
         self._led[index] = led
-        self._in_turns.do(self._load(led))
+        self._lane.do(self._load(led))
 
     def on_resigned(self, index: int) -> None:
         """This broker leads the partition no longer: unload its shard. Clients have to find the new coordinator."""
@@ -121,7 +123,7 @@ class CoordinatorRuntime(Generic[S]):
     def close(self) -> None:
         """The broker stops."""
         self.is_closed = True
-        self._in_turns.close()
+        self._lane.close()
         for index in list(self._led):
             self.on_resigned(index)
 
@@ -148,7 +150,7 @@ class CoordinatorRuntime(Generic[S]):
         led.state = ShardState.FAILED
         delay_ms = min(RETRY_MS * 2 ** min(led.failures, 10), RETRY_MS_MAX)
         led.failures += 1
-        led.timer = self._clock.call_later(delay_ms, lambda: self._in_turns.do(self._load(led)))
+        led.timer = self._clock.call_later(delay_ms, lambda: self._lane.do(self._load(led)))
         is_expected = isinstance(error, KafkaError | ProtocolError | OSError)
         log.error(
             "cannot load %s-%d, its clients have no coordinator; retrying in %d s: %s",
@@ -161,8 +163,15 @@ class CoordinatorRuntime(Generic[S]):
 
     def _activate(self, led: _Led[S], shard: S, end_offset: int) -> Iterator[None]:
         settings = self._settings
-        shard_log = CoordinatorLog(led.partition, self._clock, settings.compression, shard.begin_batch)
-        driver: Driver[Entry] = Driver(shard, shard_log, self._clock, end_offset, timeout_ms=settings.commit_timeout_ms)
+        shard_log = CoordinatorLog(led.partition, self._kafka_clock, settings.compression, shard.begin_batch)
+        driver: Driver[Entry] = Driver(
+            shard,
+            shard_log,
+            self._clock,
+            end_offset,
+            timeout_ms=settings.commit_timeout_ms,
+            timer_clock=self._kafka_clock,
+        )
         led.active, led.state = _Active(shard, driver, end_offset), ShardState.ACTIVE
         if led.failures:
             log.info("loaded %s-%d after %d failed attempts", settings.topic, led.index, led.failures)
@@ -185,7 +194,7 @@ class CoordinatorRuntime(Generic[S]):
         """The metadata has changed."""
         if self._announced is None:
             self._announced = delta.image
-        self._in_turns.do(self._announce(delta, image))
+        self._lane.do(self._announce(delta, image))
 
     def _announce(self, delta: MetadataDelta, image: MetadataImage) -> Iterator[None]:
         self._announced = image
@@ -195,10 +204,10 @@ class CoordinatorRuntime(Generic[S]):
 
     def _schedule_cleanup(self, led: _Led[S], active: _Active[S]) -> None:
         def clean_up() -> None:
-            self._in_turns.do(self._write(led, active.driver, active.shard.clean_up()))
+            self._lane.do(self._write(led, active.driver, active.shard.clean_up()))
             self._schedule_cleanup(led, active)
 
-        led.timer = self._clock.call_later(self._settings.cleanup_interval_ms, clean_up)
+        led.timer = self._kafka_clock.call_later(self._settings.cleanup_interval_ms, clean_up)
 
     def _write(
         self, led: _Led[S], driver: Driver[Entry], records: Iterable[CoordinatorRecord | None]

@@ -19,7 +19,7 @@ from klamm.coordinators.shares.state_batches import StateBatch
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.log.machine import Decision
-from klamm.runtime.clock import Clock, Timer
+from klamm.runtime.clock import Timer
 from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_record import Entry
     from klamm.coordinators.shares.share_settings import ShareSettings
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
+    from klamm.runtime.runtime import Runtime
 
 R = TypeVar("R")
 
@@ -51,12 +52,12 @@ class ShareCoordinator:
     def __init__(
         self,
         settings: ShareSettings,
-        clock: Clock,
+        runtime: Runtime,
         partition_count: Callable[[], int],
         image: Callable[[], MetadataImage],
     ) -> None:
         """`partition_count`: see `CoordinatorRuntime`."""
-        self._settings, self._clock = settings, clock
+        self._settings, self._kafka_clock = settings, runtime.kafka_clock
         self.runtime: CoordinatorRuntime[ShareShard] = CoordinatorRuntime(
             ShardSettings(
                 SHARE_STATE_TOPIC,
@@ -66,8 +67,8 @@ class ShareCoordinator:
                 commit_timeout_ms=settings.write_timeout_ms,
                 cleanup_interval_ms=settings.cold_snapshot_interval_ms,
             ),
-            lambda _, partition: ShareShard(settings, clock, image),
-            clock,
+            lambda _, partition: ShareShard(settings, self._kafka_clock, image),
+            runtime,
             partition_count,
             image,
         )
@@ -79,7 +80,7 @@ class ShareCoordinator:
         self._led[index] = partition
         self.runtime.on_leadership(index, partition)
         if self._timer is None:
-            self._timer = self._clock.call_later(self._settings.prune_interval_ms, self._prune)
+            self._timer = self._kafka_clock.call_later(self._settings.prune_interval_ms, self._prune)
 
     def on_resigned(self, index: int) -> None:
         """Another broker leads the partition: its keys are NOT_COORDINATOR."""
@@ -140,7 +141,7 @@ class ShareCoordinator:
         """Delete the records before the oldest snapshot that is needed, in each partition."""
         for index, partition in self._led.items():
             self.runtime.execute_at(index, lambda shard, log=partition: _prune(shard, log), lambda _: None)  # type: ignore[misc]
-        self._timer = self._clock.call_later(self._settings.prune_interval_ms, self._prune)
+        self._timer = self._kafka_clock.call_later(self._settings.prune_interval_ms, self._prune)
 
 
 def _prune(shard: ShareShard, partition: CoordinatorPartition) -> Decision[None, Entry]:

@@ -35,16 +35,16 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.list_transactions import ListTransactionsRequest, ListTransactionsResponse
 from klamm.metadata.features import TRANSACTION_VERSION
-from klamm.runtime.clock import Clock, Timer
-from klamm.runtime.in_turns import InTurns
+from klamm.runtime.clock import Timer
 from klamm.runtime.reply import Reply, mapped
-from klamm.runtime.steps import Work, in_parts
+from klamm.runtime.steps import Lane, Work, in_parts
 
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition
     from klamm.coordinators.runtime.coordinator_record import Entry
     from klamm.log.machine import Decision
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
+    from klamm.runtime.runtime import Runtime
 
 R = TypeVar("R")
 
@@ -75,10 +75,13 @@ class CoordinatorPorts(NamedTuple):
 class TransactionCoordinator:
     """All transactional ids that this broker coordinates."""
 
-    def __init__(self, settings: TransactionSettings, clock: Clock, ports: CoordinatorPorts) -> None:
-        self._settings, self._clock, self._image = settings, clock, ports.image
-        self._markers = TransactionMarkers(clock, self._leader_of, ports.open_channel, self._complete)
-        shard_ports = ShardPorts(settings, clock, ports.new_producer_id, self._transaction_version, self._markers)
+    def __init__(self, settings: TransactionSettings, runtime: Runtime, ports: CoordinatorPorts) -> None:
+        self._settings, self._image = settings, ports.image
+        self._clock, self._kafka_clock = runtime.clock, runtime.kafka_clock
+        self._markers = TransactionMarkers(self._clock, self._leader_of, ports.open_channel, self._complete)
+        shard_ports = ShardPorts(
+            settings, self._kafka_clock, ports.new_producer_id, self._transaction_version, self._markers
+        )
         self.runtime: CoordinatorRuntime[TransactionShard] = CoordinatorRuntime(
             ShardSettings(
                 TRANSACTION_STATE_TOPIC,
@@ -88,18 +91,18 @@ class TransactionCoordinator:
                 cleanup_interval_ms=settings.expiration_check_interval_ms,
             ),
             lambda _, partition: TransactionShard(shard_ports, partition),
-            clock,
+            runtime,
             ports.partition_count,
             ports.image,
         )
-        self._in_turns = InTurns(clock)
+        self._lane = Lane(runtime.steps)
         self._timer: Timer | None = None
 
     def on_leadership(self, index: int, partition: CoordinatorPartition) -> None:
         """This broker leads a partition. Until it is loaded its ids are COORDINATOR_LOAD_IN_PROGRESS."""
         self.runtime.on_leadership(index, partition)
         if self._timer is None:
-            self._timer = self._clock.call_later(self._settings.timeout_check_interval_ms, self._check_timeouts)
+            self._timer = self._kafka_clock.call_later(self._settings.timeout_check_interval_ms, self._check_timeouts)
 
     def on_resigned(self, index: int) -> None:
         """Another broker leads the partition: its ids are NOT_COORDINATOR."""
@@ -113,7 +116,7 @@ class TransactionCoordinator:
         """The broker stops. Other coordinators continue what has not ended."""
         self.runtime.close()
         self._markers.close()
-        self._in_turns.close()
+        self._lane.close()
         if self._timer is not None:
             self._timer.cancel()
 
@@ -210,7 +213,7 @@ class TransactionCoordinator:
             return _not_listed(errors.COORDINATOR_NOT_AVAILABLE)
         if self.runtime.is_loading:
             return _not_listed(errors.COORDINATOR_LOAD_IN_PROGRESS)
-        matches, unknown_states = transaction_filter(request, self._clock.time_ms())
+        matches, unknown_states = transaction_filter(request, self._kafka_clock.time_ms())
         text = request.transactional_id_pattern
         pattern = (yield from compile_pattern(text)) if text else None
         results: list[ListedTransaction] = []
@@ -275,8 +278,8 @@ class TransactionCoordinator:
             ending.ended.resolve(None)
 
     def _check_timeouts(self) -> None:
-        self._in_turns.do(self._abort_timed_out())
-        self._timer = self._clock.call_later(self._settings.timeout_check_interval_ms, self._check_timeouts)
+        self._lane.do(self._abort_timed_out())
+        self._timer = self._kafka_clock.call_later(self._settings.timeout_check_interval_ms, self._check_timeouts)
 
     def _abort_timed_out(self) -> Iterator[None]:
         for shard in self.runtime.shards:

@@ -110,7 +110,7 @@ class Candidates:
 
     # -- logs that cannot be cleaned --
 
-    def give_up(self, key: TopicPartition, log: PartitionLog, error: BaseException) -> None:
+    def give_up(self, key: TopicPartition, log: PartitionLog, error: Exception) -> None:
         """Do not clean this log any more; the others are still cleaned."""
         _logger.warning("cannot compact %s-%d, it is skipped until the next start: %s", *key, error)
         self.uncleanable[key] = log
@@ -122,7 +122,7 @@ class Candidates:
             self._count_uncleanable()
 
     def _count_uncleanable(self) -> None:
-        now_ms = self._log_dirs.clock.time_ms()
+        now_ms = self._log_dirs.runtime.kafka_clock.time_ms()
         counts: dict[str, int] = {}
         sizes: dict[str, int] = {}
         for key, log in self.uncleanable.items():

@@ -26,6 +26,7 @@ from klamm.log.dirs import checkpoint
 from klamm.log.log_config import INT64_MAX
 from klamm.log.partition import swap
 from klamm.runtime.io_thread import InlineIo
+from klamm.runtime.steps import Lane
 
 if TYPE_CHECKING:
     from klamm.log.cleaner.child import CleanerChild
@@ -40,8 +41,6 @@ _logger = logging.getLogger(__name__)
 
 CHILD_FROM_BYTES: Final = 2 << 20
 """A smaller pass runs on the cleaner thread: a child process takes longer to start."""
-_SLICE_MS: Final = 5.0
-"""How long the event loop checks logs without a break."""
 
 
 class LogCleaner:
@@ -60,7 +59,7 @@ class LogCleaner:
         `new_child` is for the real disk: it creates a child process for large passes.
         """
         self._log_dirs = log_dirs
-        self._clock = log_dirs.clock
+        self._clock, self._kafka_clock = log_dirs.runtime.clock, log_dirs.runtime.kafka_clock
         self.settings = settings
         self._new_thread = new_thread
         self._new_child = new_child
@@ -92,7 +91,9 @@ class LogCleaner:
             return
         try:
             for n in range(self.settings.threads):
-                worker = Worker(self._new_thread(f"klamm-cleaner-{n}"), self.settings)
+                worker = Worker(
+                    self._new_thread(f"klamm-cleaner-{n}"), Lane(self._log_dirs.runtime.steps), self.settings
+                )
                 self._workers.append(worker)
                 self._rest(worker, 0)
         except ValueError as error:
@@ -163,28 +164,21 @@ class LogCleaner:
     # -- rounds --
 
     def _rest(self, worker: Worker, delay_ms: float) -> None:
-        worker.timer = self._clock.call_later(delay_ms, lambda: self._round(worker))
+        worker.timer = self._kafka_clock.call_later(delay_ms, lambda: self._round(worker))
 
     def _round(self, worker: Worker) -> None:
         """Start a pass over the dirtiest log; if no log is dirty, wait for `log.cleaner.backoff.ms`."""
-        self._in_slices(worker, self._look(worker))
+        worker.lane.do(self._guarded(self._look(worker)))
 
-    def _in_slices(self, worker: Worker, work: Iterator[None]) -> None:
-        """Continue `work` in slices, so that other tasks of the event loop run in between."""
-        if worker.is_stopped:
-            return
-        end_ms = self._clock.monotonic_ms() + _SLICE_MS
+    def _guarded(self, work: Iterator[None]) -> Iterator[None]:
         try:
-            for _ in work:
-                if self._clock.monotonic_ms() >= end_ms:
-                    worker.timer = self._clock.call_soon(lambda: self._in_slices(worker, work))
-                    return
+            yield from work
         except Exception:
             _logger.exception("a log cleaner thread has failed; changing a log.cleaner setting starts a new one")
             self.metrics.dead_thread_count += 1
 
     def _look(self, worker: Worker) -> Iterator[None]:
-        dirtiest = yield from self._candidates.dirtiest(self._clock.time_ms(), self.settings.backoff_ms)
+        dirtiest = yield from self._candidates.dirtiest(self._kafka_clock.time_ms(), self.settings.backoff_ms)
         if dirtiest is not None:
             self._begin(worker, *dirtiest)
             return
@@ -195,7 +189,7 @@ class LogCleaner:
 
     def _delete_old_segments(self) -> Iterator[None]:
         """Retention of compacted logs: below their start offset, and with `compact,delete` also by age and size."""
-        now_ms = self._clock.time_ms()
+        now_ms = self._kafka_clock.time_ms()
         if 0 <= now_ms - self._swept_ms < self.settings.backoff_ms:
             return
         self._swept_ms = now_ms
@@ -232,7 +226,7 @@ class LogCleaner:
                 raise CleaningAborted
 
         try:
-            make = planning(log, dirt, self._clock.time_ms())
+            make = planning(log, dirt, self._kafka_clock.time_ms())
         except Exception as error:
             self._ended(worker, cleaning, error)
             return
@@ -258,7 +252,7 @@ class LogCleaner:
         else:
             worker.thread.submit(cleaning.step, lambda error: self._stepped(worker, cleaning, error))
 
-    def _stepped(self, worker: Worker, cleaning: Cleaning, error: BaseException | None) -> None:
+    def _stepped(self, worker: Worker, cleaning: Cleaning, error: Exception | None) -> None:
         if error is not None or cleaning.group is None:
             self._ended(worker, cleaning, error)
         else:
@@ -295,7 +289,7 @@ class LogCleaner:
         """Run work that may fail on the worker's thread, or here if the worker has stopped."""
         (InlineIo() if worker.is_stopped else worker.thread).submit(work, _nothing)
 
-    def _ended(self, worker: Worker, cleaning: Cleaning, error: BaseException | None) -> None:
+    def _ended(self, worker: Worker, cleaning: Cleaning, error: Exception | None) -> None:
         worker.cleaning = None
         key, log = cleaning.key, cleaning.log
         del self.in_progress[key]
@@ -315,8 +309,10 @@ class LogCleaner:
                 self._candidates.give_up(key, log, error)
         if not worker.is_stopped:
             if log.config.is_compact and self._is_current(cleaning):
-                self._delete_of(log, self._clock.time_ms())
-            self._in_slices(worker, self._after_pass(worker, self.settings.backoff_ms if error is not None else 0))
+                self._delete_of(log, self._kafka_clock.time_ms())
+            worker.lane.do(
+                self._guarded(self._after_pass(worker, self.settings.backoff_ms if error is not None else 0))
+            )
 
     def _after_pass(self, worker: Worker, delay_ms: float) -> Iterator[None]:
         yield from self._delete_old_segments()
@@ -336,5 +332,5 @@ def _no_work() -> None:
     pass
 
 
-def _nothing(_: BaseException | None) -> None:
+def _nothing(_: Exception | None) -> None:
     pass

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from klamm.log.segment.segment import LogSegment
     from klamm.runtime.clock import Timer
     from klamm.runtime.io_thread import IoThread
+    from klamm.runtime.steps import Lane
 
 
 class CleaningAborted(Exception):
@@ -25,8 +26,10 @@ class CleaningAborted(Exception):
 class Worker:
     """One cleaner thread."""
 
-    def __init__(self, thread: IoThread, settings: CleanerSettings) -> None:
+    def __init__(self, thread: IoThread, lane: Lane, settings: CleanerSettings) -> None:
         self.thread = thread
+        self.lane = lane
+        """For its work on the event loop."""
         self.child: CleanerChild | None = None
         self.map = OffsetMap(settings.map_bytes, settings.load_factor)
         self.cleaning: Cleaning | None = None
@@ -36,6 +39,7 @@ class Worker:
     def stop(self) -> None:
         """Abort the running pass, and start no other."""
         self.is_stopped = True
+        self.lane.close()
         if self.timer is not None:
             self.timer.cancel()
         if self.cleaning is not None:

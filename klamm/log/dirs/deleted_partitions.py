@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 
-from klamm.runtime.io_thread import Completion
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from klamm.log.dirs.checkpoint import TopicPartition
@@ -26,7 +26,7 @@ class DeletedPartitions:
     def __init__(self, directories: Sequence[LogDir]) -> None:
         self._stale: dict[LogDir, set[TopicPartition]] = {directory: set() for directory in directories}
         """Partitions that are no longer in a directory, but may be in its checkpoints."""
-        self._writes: dict[LogDir, Completion] = {}
+        self._writes: dict[LogDir, Reply[None]] = {}
         self._busy: dict[TopicPartition, list[PartitionLog]] = {}
         """Deleted logs with running jobs. A partition that moves has two logs. See `_path_key`."""
 
@@ -44,7 +44,7 @@ class DeletedPartitions:
         if len(stale) > _STALE_MAX:
             self._write(directory)
 
-    def settling(self, key: TopicPartition) -> Completion | None:
+    def settling(self, key: TopicPartition) -> Reply[None] | None:
         """What a new partition of that name has to wait for; None for nothing. Call this again when it is done."""
         for busy in self._busy.get(_path_key(key), ()):
             if (written := busy.last_write) is not None:
@@ -57,23 +57,23 @@ class DeletedPartitions:
                 return self._write(directory)
         return None
 
-    def _write(self, directory: LogDir) -> Completion:
+    def _write(self, directory: LogDir) -> Reply[None]:
         """Write the checkpoints without the deleted partitions."""
         known = self._writes.get(directory)
         if known is not None:
             return known
         stale = self._stale[directory]
         written = set(stale)
-        completion = self._writes[directory] = Completion()
+        reply = self._writes[directory] = Reply()
 
-        def done(result: Completion) -> None:
-            if result.exception() is None or directory.failure is not None:  # a failed directory gets no new partitions
+        def done(error: Exception | None) -> None:
+            if error is None or directory.failure is not None:  # a failed directory gets no new partitions
                 stale.difference_update(written)
             del self._writes[directory]
-            completion.finish()
+            reply.resolve(None)
 
-        directory.checkpoints.write().add_done_callback(done)
-        return completion
+        directory.checkpoints.write().then(done)
+        return reply
 
     def settle_now(self, directory: LogDir, key: TopicPartition) -> None:
         """Finish the work before a partition is created in a directory. Raises OSError."""

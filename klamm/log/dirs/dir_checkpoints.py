@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from klamm.log.dirs import checkpoint
-from klamm.runtime.io_thread import Completion
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from klamm.log.dirs.checkpoint import TopicPartition
@@ -51,21 +51,21 @@ class DirCheckpoints:
         self._directory = directory
         self._logs = logs
         self._requested: set[str] = set()
-        self._waiting: list[Completion] = []
+        self._waiting: list[Reply[None]] = []
         self._is_writing = False
-        self._error: BaseException | None = None
+        self._error: Exception | None = None
         """The error of the last write on the flusher."""
 
-    def write(self, names: Iterable[str] = ALL) -> Completion:
+    def write(self, names: Iterable[str] = ALL) -> Reply[None]:
         """Write these files on the flusher, with the offsets at the time when the write starts.
 
         Done when they are synced. An OSError takes the directory offline and becomes KAFKA_STORAGE_ERROR.
         """
-        completion = Completion()
+        reply: Reply[None] = Reply()
         self._requested.update(names)
-        self._waiting.append(completion)
+        self._waiting.append(reply)
         self._begin()
-        return completion
+        return reply
 
     def _begin(self) -> None:
         directory = self._directory
@@ -83,7 +83,7 @@ class DirCheckpoints:
             for path, offsets in files.items():
                 checkpoint.write_offsets(directory.disk, path, offsets)
 
-        def done(error: BaseException | None) -> None:
+        def done(error: Exception | None) -> None:
             self._is_writing, self._error = False, error
             _finish(waiting, directory.fail(error) if isinstance(error, OSError) else error)
             self._begin()
@@ -116,6 +116,6 @@ class DirCheckpoints:
         return offsets
 
 
-def _finish(waiting: list[Completion], error: BaseException | None) -> None:
-    for completion in waiting:
-        completion.finish(error)
+def _finish(waiting: list[Reply[None]], error: Exception | None) -> None:
+    for reply in waiting:
+        reply.resolve(error)

@@ -49,7 +49,7 @@ class Loading:
         """The new logs of unfinished moves."""
         self.failures: list[tuple[LogDir, OSError]] = []
         self.strays: list[tuple[LogDir, str, PartitionName]] = []
-        self.start_error: BaseException | None = None
+        self.start_error: Exception | None = None
         """An error that prevents the start."""
         self.plans = plans
         self._config_of = config_of

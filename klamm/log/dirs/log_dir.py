@@ -181,7 +181,7 @@ class LogDir:
     def write_checkpoint(self, name: str, offsets: dict[checkpoint.TopicPartition, int]) -> None:
         """Replace a checkpoint on the flusher."""
 
-        def done(error: BaseException | None) -> None:
+        def done(error: Exception | None) -> None:
             if isinstance(error, OSError):
                 self.fail(error)
 
@@ -263,7 +263,7 @@ class LogDir:
                 else:
                     disk.remove(path)
 
-        def done(error: BaseException | None) -> None:
+        def done(error: Exception | None) -> None:
             if error is not None:
                 _logger.warning("could not delete %s: %s", ", ".join(paths), error)
 

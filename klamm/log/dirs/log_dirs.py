@@ -30,15 +30,15 @@ from klamm.log.dirs.survey import REFILLING, AssignedDirectory, Survey
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery
 from klamm.log.partition.partition_metadata import InconsistentTopicId
-from klamm.runtime.io_thread import Completion
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from klamm.log.dirs.compaction import Cleaner
     from klamm.log.disk.disk import Disk
     from klamm.log.partition.partition_log import PartitionLog
-    from klamm.runtime.clock import Clock
     from klamm.runtime.entropy import Entropy
     from klamm.runtime.io_thread import IoThread
+    from klamm.runtime.runtime import Runtime
 
 _logger = logging.getLogger(__name__)
 
@@ -53,7 +53,7 @@ class LogDirs(Directories):
         paths: Iterable[str],
         *,
         disk: Disk,
-        clock: Clock,
+        runtime: Runtime,
         entropy: Entropy,
         writer: IoThread,
         flusher: IoThread,
@@ -63,7 +63,8 @@ class LogDirs(Directories):
     ) -> None:
         """`metadata_path` is the directory of the metadata log if it is not in `paths`. It holds no partitions."""
         self.disk = disk
-        self.clock = clock
+        self.runtime = runtime
+        clock = runtime.kafka_clock
         self.writer = writer
         self.flusher = flusher
         self.default_config = default_config or LogConfig()
@@ -80,7 +81,7 @@ class LogDirs(Directories):
         self.futures: dict[TopicPartition, PartitionLog] = {}
         """The new logs of partitions that move to another directory (`future_log.py`)."""
         self._deleted = DeletedPartitions(self.directories)
-        self._rounds = Rounds(self.logs, clock)
+        self._rounds = Rounds(self.logs, runtime.steps)
         self.metadata_log: PartitionLog | None = None
         self._obsolete: set[str] = set()
         self.cleaner: Cleaner | None = None
@@ -139,7 +140,7 @@ class LogDirs(Directories):
             survey.prepare(self.default_config.file_delete_delay_ms),
             config_of or (lambda _: self.default_config),
             survey.assigned_directory,
-            self.clock,
+            self.runtime.clock,
             threads_per_directory=self.recovery_threads_per_directory,
             progress=progress,
         )
@@ -248,7 +249,7 @@ class LogDirs(Directories):
             except OSError as error:
                 raise log.log_dir.fail(error) from error
 
-    def settling(self, topic: str, partition: int) -> Completion | None:
+    def settling(self, topic: str, partition: int) -> Reply[None] | None:
         """What `create` would wait for: work left from a deleted partition of that name. None if there is none."""
         return self._deleted.settling((topic, partition))
 
@@ -290,7 +291,7 @@ class LogDirs(Directories):
 
     def _on_failure(self, directory: LogDir) -> None:
         # The caller that met the error still uses the log: wait until it has returned.
-        self.clock.call_soon(lambda: self._take_offline(directory))
+        self.runtime.clock.call_soon(lambda: self._take_offline(directory))
 
     def _take_offline(self, directory: LogDir) -> None:
         """Close everything in a directory that has failed, so that it can be unmounted."""
@@ -399,13 +400,12 @@ class LogDirs(Directories):
         """Close logs in parallel, as most of the time is spent in syncs. Raises KafkaError, OSError."""
         closings = []
         for log in logs:
-            closing = Completion()
-            self.flusher.submit(log.close, closing.finish, lane=log.directory)
+            closing: Reply[None] = Reply()
+            self.flusher.submit(log.close, closing.resolve, lane=log.directory)
             closings.append(closing)
         self.flusher.close()
         for closing in closings:
-            if (error := closing.exception()) is not None:
-                raise error
+            closing.result()
 
     def release(self) -> None:
         """Release the directories without closing anything, like a killed process."""

@@ -7,13 +7,13 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.errors import KafkaError
-from klamm.runtime.in_turns import InTurns
+from klamm.runtime.steps import Lane
 
 if TYPE_CHECKING:
     from klamm.log.dirs.checkpoint import TopicPartition
     from klamm.log.dirs.compaction import Cleaner
     from klamm.log.partition.partition_log import PartitionLog
-    from klamm.runtime.clock import Clock
+    from klamm.runtime.steps import Steps
 
 _logger = logging.getLogger(__name__)
 
@@ -23,14 +23,14 @@ _LOGS_PER_STEP: Final = 8
 class Rounds:
     """Periodic rounds over `logs`. A round is skipped if the last one of its kind still runs."""
 
-    def __init__(self, logs: Mapping[TopicPartition, PartitionLog], clock: Clock) -> None:
+    def __init__(self, logs: Mapping[TopicPartition, PartitionLog], steps: Steps) -> None:
         self._logs = logs
-        self._in_turns = InTurns(clock)
+        self._lane = Lane(steps)
         self._running: set[str] = set()
 
     def close(self) -> None:
         """Cancel the running rounds."""
-        self._in_turns.close()
+        self._lane.close()
 
     def check_retention(self, now_ms: int, cleaner: Cleaner | None) -> None:
         """Delete old segments, except in logs where the cleaner does so."""
@@ -58,7 +58,7 @@ class Rounds:
         """`work` returns True if there is more to do for the same log."""
         if kind not in self._running:
             self._running.add(kind)
-            self._in_turns.do(self._round(kind, work))
+            self._lane.do(self._round(kind, work))
 
     def _round(self, kind: str, work: Callable[[PartitionLog], bool | None]) -> Iterator[None]:
         try:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from klamm.log.partition import epoch_checkpoint
-from klamm.runtime.io_thread import Completion
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -42,8 +42,8 @@ class Flushing:
         """Whether the directory has file names that are not synced."""
         self._sealing: list[int] = []
         """Base offsets of the sealed segments whose indexes are not written yet."""
-        self.waiters: list[tuple[int, Completion]] = []
-        """(end offset, completion) of each requested flush, finished when all records below the offset are synced."""
+        self.waiters: list[tuple[int, Reply[None]]] = []
+        """(end offset, reply) of each requested flush, finished when all records below the offset are synced."""
 
     @property
     def is_required(self) -> bool:
@@ -55,14 +55,14 @@ class Flushing:
         """All records below are synced, with the indexes of sealed segments: recovery does not read them."""
         return min(self.synced_offset, self._sealing[0]) if self._sealing else self.synced_offset
 
-    def flush(self, log: PartitionLog, required_offset: int = 0) -> Completion:
+    def flush(self, log: PartitionLog, required_offset: int = 0) -> Reply[None]:
         """Sync everything appended so far. Records below `required_offset` do not count before that."""
         if required_offset > self.required_offset:
             self.required_offset = required_offset
-        completion = Completion()
-        self.waiters.append((log.next_offset, completion))
+        reply: Reply[None] = Reply()
+        self.waiters.append((log.next_offset, reply))
         self.start(log)
-        return completion
+        return reply
 
     def flush_if_due(self, log: PartitionLog, now_ms: int) -> None:
         """See `PartitionLog.flush_if_due`."""
@@ -110,7 +110,7 @@ class Flushing:
 
         return work
 
-    def flush_ended(self, log: PartitionLog, target: int, failure: BaseException | None) -> None:
+    def flush_ended(self, log: PartitionLog, target: int, failure: Exception | None) -> None:
         """The running flush has ended."""
         self.is_running = False
         if failure is None:
@@ -119,10 +119,10 @@ class Flushing:
         self._finish(target, failure)
         self.start(log)
 
-    def _finish(self, target: int, failure: BaseException | None) -> None:
+    def _finish(self, target: int, failure: Exception | None) -> None:
         waiters = self.waiters
         while waiters and (failure is not None or waiters[0][0] <= target):
-            waiters.pop(0)[1].finish(failure)
+            waiters.pop(0)[1].resolve(failure)
 
     # -- changes of the log --
 
@@ -145,7 +145,7 @@ class Flushing:
         """The log ends at `end_offset` now."""
         self.synced_offset = min(self.synced_offset, end_offset)
         self.required_offset = min(self.required_offset, end_offset)
-        self.waiters = [(min(offset, end_offset), completion) for offset, completion in self.waiters]
+        self.waiters = [(min(offset, end_offset), reply) for offset, reply in self.waiters]
         self.has_new_files = True  # removed snapshots must not reappear once the log has other records
 
     def close(self, log: PartitionLog) -> None:
@@ -183,7 +183,7 @@ class _Flush:
     def submit(self) -> None:
         self._log.jobs.submit(self._work, self._done)
 
-    def _done(self, error: BaseException | None) -> None:
+    def _done(self, error: Exception | None) -> None:
         log, failure = self._log, error
         if isinstance(error, OSError):
             failure = log.log_dir.fail_unless_deleted(error, log.directory)

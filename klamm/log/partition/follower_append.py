@@ -20,7 +20,7 @@ from klamm.log.producers.producer_updates import note_replicated_batch
 if TYPE_CHECKING:
     from klamm.log.disk.buffers import Buffer
     from klamm.log.partition.partition_log import PartitionLog
-    from klamm.runtime.io_thread import Completion
+    from klamm.runtime.reply import Reply
 
 _logger = logging.getLogger(__name__)
 
@@ -42,7 +42,7 @@ def append(log: PartitionLog, batches: Buffer, leader_epoch: int | None = None) 
     return Appended(found[0].base_offset, last_offset, -1, log.log_start_offset, written)
 
 
-def _write(log: PartitionLog, batches: Buffer, found: list[records.Batch]) -> tuple[int, Completion | None]:
+def _write(log: PartitionLog, batches: Buffer, found: list[records.Batch]) -> tuple[int, Reply[None] | None]:
     try:
         last_offset, written = _append(log, memoryview(batches), found)
         if log.next_offset - log.flushing.synced_offset >= log.config.flush_messages:
@@ -81,8 +81,8 @@ def _checked(log: PartitionLog, batches: Buffer, leader_epoch: int | None) -> li
     return found
 
 
-def _append(log: PartitionLog, data: memoryview, found: list[records.Batch]) -> tuple[int, Completion | None]:
-    """Returns (last offset, completion of a pending write)."""
+def _append(log: PartitionLog, data: memoryview, found: list[records.Batch]) -> tuple[int, Reply[None] | None]:
+    """Returns (last offset, reply of a pending write)."""
     now_ms = log.log_dir.clock.time_ms()
     written = None
     segment = log.active_segment

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from klamm.runtime.io_thread import Completion
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -25,17 +25,17 @@ class LogJobs:
         self.retries = 0
         """How often a job was submitted again because no file descriptor was free."""
 
-    def submit(self, work: Callable[[], object], done: Callable[[BaseException | None], None]) -> None:
+    def submit(self, work: Callable[[], object], done: Callable[[Exception | None], None]) -> None:
         """Run `work` on the flusher, then `done(error or None)` on the event loop."""
         self.running += 1
 
-        def finished(error: BaseException | None) -> None:
+        def finished(error: Exception | None) -> None:
             self.running -= 1
             done(error)
 
         self._log_dir.flusher.submit(work, finished, self)
 
-    def retry(self, work: Callable[[], object], done: Callable[[BaseException | None], None]) -> None:
+    def retry(self, work: Callable[[], object], done: Callable[[Exception | None], None]) -> None:
         """`submit` a job that failed although the disk is healthy: no file descriptor was free."""
         self.retries += 1
         self.submit(work, done)
@@ -66,11 +66,11 @@ class LogJobs:
         """Wait for the jobs submitted so far; they may submit others."""
         self._log_dir.flusher.drain_lane(self)
 
-    def finished(self) -> Completion:
+    def finished(self) -> Reply[None]:
         """Done when the jobs submitted so far have finished."""
-        completion = Completion()
-        self._log_dir.flusher.submit(_nothing, completion.finish, self)
-        return completion
+        reply: Reply[None] = Reply()
+        self._log_dir.flusher.submit(_nothing, reply.resolve, self)
+        return reply
 
 
 class _Retried:
@@ -90,7 +90,7 @@ class _Retried:
         self._succeeded = succeeded
         self._is_needed = is_needed
 
-    def done(self, error: BaseException | None) -> None:
+    def done(self, error: Exception | None) -> None:
         if isinstance(error, OSError):
             if self._jobs.may_retry(error) and self._is_needed():
                 self._jobs.retry(self._work, self.done)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.log.producers.producer_entry import BatchMetadata
     from klamm.log.segment.segment_file import BatchHeader
-    from klamm.runtime.io_thread import Completion
+    from klamm.runtime.reply import Reply
 
 _PACK_OFFSET: Final = struct.Struct(">q").pack_into
 _PACK_EPOCH: Final = struct.Struct(">i").pack_into
@@ -40,7 +40,7 @@ class Appended(NamedTuple):
     last_offset: int
     log_append_time_ms: int
     log_start_offset: int
-    written: Completion | None
+    written: Reply[None] | None
     is_duplicate: bool = False
 
 

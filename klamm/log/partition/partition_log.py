@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from klamm.log.producers.producer_state import ProducerState
     from klamm.log.segment.segment import LogSegment
     from klamm.log.segment.segments import Segments
-    from klamm.runtime.io_thread import Completion
+    from klamm.runtime.reply import Reply
 
 LARGE_WRITE_BYTES: Final = 262144
 """The writer thread writes batches from this size on, and the log keeps their buffers until then.
@@ -164,7 +164,7 @@ class PartitionLog:
         self.truncation.refuse_appends(KafkaError(errors.NOT_LEADER_OR_FOLLOWER, "the leader has changed"))
         self.epochs.assign(leader_epoch, self.next_offset)
 
-    def write(self, segment: LogSegment, position: int, data: Buffer, size: int, end_offset: int) -> Completion | None:
+    def write(self, segment: LogSegment, position: int, data: Buffer, size: int, end_offset: int) -> Reply[None] | None:
         """Write whole batches at their position, now or on the writer thread. Raises OSError.
 
         The file must be open: the batches are already counted, so only a failed disk may prevent the write.
@@ -190,7 +190,7 @@ class PartitionLog:
         return bool(self.pending_writes or self.truncation.waiting)
 
     @property
-    def last_write(self) -> Completion | None:
+    def last_write(self) -> Reply[None] | None:
         """The end of the latest append that is not written yet."""
         if self.truncation.waiting:
             return self.truncation.waiting[-1][1]
@@ -369,7 +369,7 @@ class PartitionLog:
 
     # -- syncing and closing --
 
-    def flush(self) -> Completion:
+    def flush(self) -> Reply[None]:
         """Sync everything appended so far."""
         return self.flushing.flush(self)
 
@@ -396,6 +396,6 @@ class PartitionLog:
         if self.truncation.cuts:
             self.truncation.give_up(self.log_dir.storage_error())
         if self.pending_writes:
-            self.pending_writes[-1][3].add_done_callback(lambda _: self.close_files())
+            self.pending_writes[-1][3].then(lambda _: self.close_files())
             return
         self.segments.close()

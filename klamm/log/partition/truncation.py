@@ -8,7 +8,6 @@ may cover records that were not appended yet.
 from __future__ import annotations
 
 import errno
-from functools import partial
 from typing import TYPE_CHECKING
 
 from klamm.kproto import errors
@@ -18,7 +17,7 @@ from klamm.log.dirs.log_dir import TooManyOpenFiles
 from klamm.log.partition.file_cut import FileCut
 from klamm.log.producers.producer_replay import Snapshots, load_producers
 from klamm.log.segment.segment import LogSegment
-from klamm.runtime.io_thread import Completion
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -41,26 +40,26 @@ class Cut:
     def start(self) -> None:
         """Lower the checkpoints, then cut the files on the flusher."""
         if self.checkpoints:
-            self.log.log_dir.checkpoints.write(self.checkpoints).add_done_callback(self._checkpoints_written)
+            self.log.log_dir.checkpoints.write(self.checkpoints).then(self._checkpoints_written)
         else:
             self._submit()
 
-    def _checkpoints_written(self, completion: Completion) -> None:
+    def _checkpoints_written(self, error: Exception | None) -> None:
         truncation = self.log.truncation
         if not truncation.is_next(self) or self.is_started:
             return  # `settle` has cut the files already, or the log was closed
-        if completion.exception() is None:
+        if error is None:
             self._submit()
         elif self.log.log_dir.failure is None:
             self.start()  # the disk is healthy: no file descriptor was free
         else:
-            truncation.give_up(completion.exception() or self.log.log_dir.storage_error())
+            truncation.give_up(error or self.log.log_dir.storage_error())
 
     def _submit(self) -> None:
         self.is_started = True
         self.log.jobs.submit(self.files, self.done)
 
-    def done(self, error: BaseException | None) -> None:
+    def done(self, error: Exception | None) -> None:
         """The files are cut, or could not be. On the event loop."""
         log, files, truncation = self.log, self.files, self.log.truncation
         if not truncation.is_next(self):
@@ -95,8 +94,8 @@ class Truncation:
     def __init__(self) -> None:
         self.cuts: list[Cut] = []
         """The truncations whose files are not cut yet, oldest first."""
-        self.waiting: list[tuple[Callable[[], Completion | None], Completion]] = []
-        """(append, completion) of the appends that wait for them."""
+        self.waiting: list[tuple[Callable[[], Reply[None] | None], Reply[None]]] = []
+        """(append, reply) of the appends that wait for them."""
 
     def is_next(self, cut: Cut) -> bool:
         """Whether `cut` is the oldest truncation whose files are not cut yet."""
@@ -218,7 +217,7 @@ class Truncation:
                     if log_dir.failure is None:
                         cut.start()  # the disk is healthy: no file descriptor was free
                     raise
-            error: BaseException | None = None
+            error: Exception | None = None
             try:
                 cut.files()
             except Exception as caught:
@@ -229,33 +228,33 @@ class Truncation:
 
     # -- appends --
 
-    def append_when_cut(self, append: Callable[[], Completion | None]) -> Completion:
+    def append_when_cut(self, append: Callable[[], Reply[None] | None]) -> Reply[None]:
         """Call `append` when the files are cut. It returns the end of its write, or None if that is done."""
-        completion = Completion()
-        self.waiting.append((append, completion))
-        return completion
+        reply: Reply[None] = Reply()
+        self.waiting.append((append, reply))
+        return reply
 
     def resume_appends(self) -> None:
         """The files are cut."""
         while self.waiting and not self.cuts:
-            append, completion = self.waiting.pop(0)
+            append, reply = self.waiting.pop(0)
             try:
                 written = append()
             except Exception as error:
-                completion.finish(error)
+                reply.resolve(error)
                 continue
             if written is None:
-                completion.finish()
+                reply.resolve(None)
             else:
-                written.add_done_callback(partial(_finish_like, completion))
+                written.then(reply.resolve)
 
-    def refuse_appends(self, error: BaseException) -> None:
+    def refuse_appends(self, error: Exception) -> None:
         """Fail the waiting appends with `error`."""
         waiting, self.waiting = self.waiting, []
-        for _, completion in waiting:
-            completion.finish(error)
+        for _, reply in waiting:
+            reply.resolve(error)
 
-    def give_up(self, error: BaseException) -> None:
+    def give_up(self, error: Exception) -> None:
         """The log was closed or its disk has failed: its files are not cut, and waiting appends fail."""
         self.cuts.clear()
         self.refuse_appends(error)
@@ -298,10 +297,6 @@ def _check_no_pending_writes(log: PartitionLog) -> None:
 def _open_files(segment: LogSegment) -> None:
     """Open and load what truncating `segment` needs, so that it does not fail halfway for want of a file descriptor."""
     _ = segment.file, segment.time_index, segment.txn_index.entries
-
-
-def _finish_like(completion: Completion, other: Completion) -> None:
-    completion.finish(other.exception())
 
 
 def _rebuild_producers(log: PartitionLog) -> None:

@@ -9,10 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from klamm.log.machine import Decision
+from klamm.log.machine import CancelTimer, Decision, SetTimer
 from klamm.metadata.image.cluster import BrokerRegistration
 from klamm.metadata.image.image import MetadataImage
-from klamm.runtime.timers import CancelTimer, SetTimer
 
 UNKNOWN_OFFSET = -1
 """The metadata offset of a broker that has not sent a heartbeat to this controller."""

@@ -13,13 +13,12 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from klamm.kproto.metadata_records import AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision, Driver
+from klamm.log.machine import Decision, Driver, SetTimer, bound
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Steps, Work, in_parts
-from klamm.runtime.timers import SetTimer, bound
 
 if TYPE_CHECKING:
-    from klamm.runtime.clock import Clock
+    pass
 
 R = TypeVar("R")
 Command = Callable[[], Decision[R, Message] | Work[Decision[R, Message]]]
@@ -33,11 +32,10 @@ _REASON_LENGTH_MAX: Final = 1000
 class Commands:
     """Runs commands on the `driver` of the controller."""
 
-    def __init__(self, driver: Driver[Message], clock: Clock) -> None:
-        self._driver, self._clock = driver, clock
+    def __init__(self, driver: Driver[Message], steps: Steps) -> None:
+        self._driver, self._steps, self._clock = driver, steps, steps.clock
         self.times: deque[tuple[float, float]] = deque(maxlen=1000)
         """How long the last commands have waited, and how long their first steps took, in milliseconds."""
-        self._steps = Steps(lambda: clock)
         self._is_running = self._is_draining = False
         self._waiting: deque[Callable[[], None]] = deque()
         """The commands that arrived while a long one was running."""

@@ -13,14 +13,13 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision
+from klamm.log.machine import Decision, SetTimer
 from klamm.metadata.controller.leadership import Leadership, select
 from klamm.metadata.controller.partition_change import Election, Target, change_partition
 from klamm.metadata.image.image import MetadataImage
 from klamm.metadata.image.partition import PartitionRegistration
 from klamm.metadata.image.topics import TopicImage
 from klamm.runtime.steps import Work, in_parts
-from klamm.runtime.timers import SetTimer
 
 PREFERRED, UNCLEAN = 0, 1
 """Election types of ElectLeaders."""

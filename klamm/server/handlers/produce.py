@@ -87,7 +87,7 @@ def _in_steps(
         return _respond(acks, _all_failed(request, errors.INVALID_PRODUCER_ID_MAPPING, why), broker, context)
     if refused:
         return _respond(acks, _all_failed(request, refused), broker, context)
-    now_ms = broker.clock.time_ms()
+    now_ms = broker.kafka_clock.time_ms()
     transaction = None if request.transactional_id is None else (request.transactional_id, _operation(version))
     waiting: PendingProduce | None = None
     topics: list[Topic] = []
@@ -186,7 +186,7 @@ def handle_small(
             partition = broker.replicas.get(topic, index)
         else:
             partition = broker.replicas.by_id(topic, index)
-        appended = partition.produce(batch, broker.clock.time_ms(), acks, broker.batch_checks)
+        appended = partition.produce(batch, broker.kafka_clock.time_ms(), acks, broker.runtime)
     except KafkaError as error:
         result = Result(index=index, error_code=0, base_offset=-1)
         refuse(result, error, partition)
@@ -252,11 +252,9 @@ def _append(
             raise NotOneBatch("a partition without records")
         assert isinstance(requested.records, memoryview)  # a view of the frame, which may be written to
         if transaction is not None and _attributes(requested.records) & records.TRANSACTIONAL:
-            appended = broker.verification.produce(
-                partition, *transaction, requested.records, acks, broker.batch_checks
-            )
+            appended = broker.verification.produce(partition, *transaction, requested.records, acks)
         else:
-            appended = partition.produce(requested.records, now_ms, acks, broker.batch_checks)
+            appended = partition.produce(requested.records, now_ms, acks, broker.runtime)
     except KafkaError as error:
         refuse(result, error, partition)
         return None

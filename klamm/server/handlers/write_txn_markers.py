@@ -25,7 +25,7 @@ from klamm.server.broker import Broker
 
 if TYPE_CHECKING:
     from klamm.log.partition.leader_append import Appended
-    from klamm.runtime.io_thread import Completion
+    from klamm.runtime.reply import Reply
     from klamm.server.replication.partition import Partition
 
 Marker = WriteTxnMarkersRequest.WritableTxnMarker
@@ -79,7 +79,7 @@ def _write(broker: Broker, marker: Marker, topic: str, index: int) -> int | Repl
         if topic == GROUP_METADATA_TOPIC:
             ended = broker.groups.end_transaction(index, EndTransaction(producer, is_commit, coordinator_epoch))
             return mapped(ended, _leader_code)
-        now_ms = broker.clock.time_ms()
+        now_ms = broker.kafka_clock.time_ms()
         batch = end_of_transaction(*producer, coordinator_epoch, is_commit, now_ms)
         appended = partition.append(memoryview(bytearray(batch)), now_ms, origin=validation.COORDINATOR)
     except KafkaError as error:
@@ -98,8 +98,7 @@ def _replicated(partition: Partition, appended: Appended) -> Reply[int]:
     """Resolves with an error code when the marker is written and replicated."""
     reply: Reply[int] = Reply()
 
-    def written(completion: Completion | None) -> None:
-        error = None if completion is None else completion.exception()
+    def written(error: Exception | None) -> None:
         if error is not None:
             reply.resolve(error.code if isinstance(error, KafkaError) else errors.UNKNOWN_SERVER_ERROR)
         elif partition.replication is None:
@@ -110,7 +109,7 @@ def _replicated(partition: Partition, appended: Appended) -> Reply[int]:
     if appended.written is None:
         written(None)
     else:
-        appended.written.add_done_callback(written)
+        appended.written.then(written)
     return reply
 
 

@@ -12,7 +12,7 @@ from klamm.kproto.frame import SCRATCH_BYTES, read_api, read_request_header, res
 from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message, RecordBytes
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Steps, resumed
+from klamm.runtime.steps import Scope, resumed
 from klamm.server.network.address_hint import LOOKUPS
 from klamm.server.network.call import Call
 from klamm.server.network.error_responses import error_response
@@ -50,14 +50,14 @@ class Dispatcher:
         broker: Broker,
         listener_name: str,
         kind: int,
-        steps: Steps | None = None,
+        steps: Scope | None = None,
         reached: ReachedAddresses | None = None,
         hint: AddressHint | None = None,
     ) -> None:
         self._broker = broker
         self.listener_name = listener_name
         self._kind = kind
-        self._steps = steps or Steps(lambda: broker.clock)
+        self._steps = steps or Scope(broker.runtime.steps)
         self._reached, self._hint = reached, hint
         self._produces: dict[int, Reply[None]] = {}
         """Connection id -> its last Produce request in steps that has not taken effect yet."""

@@ -20,7 +20,7 @@ from klamm.server.network.routes import KnownHeader
 if TYPE_CHECKING:
     from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
-    from klamm.runtime.steps import Steps, Work
+    from klamm.runtime.steps import Scope, Work
     from klamm.server.broker import Broker
     from klamm.server.network.connection import Connection
     from klamm.server.network.responses import Encoded
@@ -37,7 +37,7 @@ class ForwardedCall:
     def __init__(
         self,
         broker: Broker,
-        steps: Steps,
+        steps: Scope,
         header: KnownHeader,
         frame: bytes,
         correlation_id: int,

@@ -11,7 +11,7 @@ from klamm.kproto import apis
 from klamm.log.disk.disk import RealDisk
 from klamm.metadata.image.cluster import Endpoint
 from klamm.metadata.image.image import BROKER_RESOURCE
-from klamm.runtime.steps import Steps
+from klamm.runtime.steps import Scope
 from klamm.server.config.addresses import address_text
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listeners import LISTENERS, PLAINTEXT, PROTOCOL_MAP, SECURITY_PROTOCOLS, parse_listeners
@@ -66,7 +66,7 @@ class NodeListeners:
             )
             for kind in (apis.BROKER, apis.CONTROLLER)
         )
-        self._steps = Steps(lambda: broker.clock)
+        self._steps = Scope(broker.runtime.steps)
         self._reached: ReachedAddresses | None = None
         self._controllers: list[Listener] = []
         self._brokers: dict[ConfiguredEndpoint, Listener] = {}

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from klamm.kproto import apis
 from klamm.kproto.request import RequestContext
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Steps
+from klamm.runtime.steps import Scope
 from klamm.server.network.broker_channels import BrokerChannel, BrokerChannels
 from klamm.server.network.routes import find_route
 
@@ -36,7 +36,7 @@ class LocalChannel:
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
-        self._steps = Steps(lambda: broker.clock)
+        self._steps = Scope(broker.runtime.steps)
         self._is_closed = False
 
     def send(self, request: Message) -> Reply[Message]:

@@ -13,7 +13,7 @@ from klamm.server.replication import following
 from klamm.server.replication.following import State
 
 if TYPE_CHECKING:
-    from klamm.runtime.io_thread import Completion
+    from klamm.runtime.reply import Reply
     from klamm.server.replication.followed_partition import FollowedPartition
 
 log = logging.getLogger(__name__)
@@ -51,7 +51,7 @@ class FetchedPartition:
         log_start_offset = self.partition.log.log_start_offset
         return state.leader_epoch, state.fetch_offset, state.last_fetched_epoch, log_start_offset
 
-    def pending(self) -> Completion | None:
+    def pending(self) -> Reply[None] | None:
         """The write or sync that must end before `start`, if any."""
         plog = self.partition.log
         pending = plog.last_write  # this broker was the leader a moment ago; `start` may truncate what it writes
@@ -66,7 +66,7 @@ class FetchedPartition:
             self.partition.log.truncate_to(self.state.fetch_offset, wait=False)
             self._resume()
 
-    def append(self, data: Data) -> Completion | None:
+    def append(self, data: Data) -> Reply[None] | None:
         """Append the records of a response. Returns the write if it is not complete yet."""
         assert self.sent is not None and data.records
         appended = self.partition.log.append_as_follower(data.records, self.sent[0])

@@ -22,8 +22,8 @@ from klamm.server.topic_listing import INTERNAL_TOPICS
 if TYPE_CHECKING:
     from klamm.log.partition.leader_append import Appended
     from klamm.log.partition.partition_log import PartitionLog
-    from klamm.runtime.io_thread import Completion
-    from klamm.server.replication.batch_checks import BatchChecks
+    from klamm.runtime.reply import Reply
+    from klamm.runtime.runtime import Runtime
     from klamm.server.replication.isr import IsrChange, Replication
 
 
@@ -166,13 +166,13 @@ class Partition(Replica):
         if appended.written is None:
             self._advance()
         else:
-            appended.written.add_done_callback(self._written)
+            appended.written.then(self._written)
         return appended
 
-    def produce(self, batches: memoryview, now_ms: int, acks: int, checks: BatchChecks) -> Appended | Reply[Appended]:
+    def produce(self, batches: memoryview, now_ms: int, acks: int, runtime: Runtime) -> Appended | Reply[Appended]:
         """Append a client's batch (see `append`), later if its check takes long.
 
-        Batches are appended in the order of arrival: while one is checked on the thread of `checks`, later ones of this
+        Batches are appended in the order of arrival: while one is checked on a thread, later ones of this
         partition are checked there as well.
         """
         if not self._checks_under_way:
@@ -190,7 +190,10 @@ class Partition(Replica):
             later.resolve(self._append_checked(batch, now_ms, acks))
 
         self._checks_under_way += 1
-        checks.submit(lambda: validation.prepare(batches, validation.CLIENT, config, now_ms), checked)
+        # One thread for all partitions, so that only one check needs memory.
+        runtime.in_thread(lambda: validation.prepare(batches, validation.CLIENT, config, now_ms), "batches").then(
+            checked
+        )
         return later
 
     def _append_checked(self, batch: memoryview | Exception, now_ms: int, acks: int) -> Appended | Exception:
@@ -207,8 +210,8 @@ class Partition(Replica):
         except Exception as error:
             return error
 
-    def _written(self, future: Completion) -> None:
-        if not future.cancelled() and future.exception() is None:
+    def _written(self, error: Exception | None) -> None:
+        if error is None:
             self._advance()
             self.wake()
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.log.partition.leader_append import Appended
     from klamm.runtime.clock import Clock, Timer
-    from klamm.runtime.io_thread import Completion
+    from klamm.runtime.reply import Reply
     from klamm.server.replication.partition import Partition
 
 Result = ProduceResponse.TopicProduceResponse.PartitionProduceResponse
@@ -163,10 +163,9 @@ class PendingProduce:
         if appended.written is None:
             self._replicate(result, partition, appended)
         else:
-            appended.written.add_done_callback(partial(self._written, result, partition, appended))
+            appended.written.then(partial(self._written, result, partition, appended))
 
-    def _written(self, result: Result, partition: Partition, appended: Appended, completion: Completion) -> None:
-        error = completion.exception()
+    def _written(self, result: Result, partition: Partition, appended: Appended, error: Exception | None) -> None:
         if error is None:
             self._replicate(result, partition, appended)
             self._wake()

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
+from klamm.runtime.timers import Timers
 from klamm.server.replication import following
-from klamm.server.replication.delays import Delays
 from klamm.server.replication.fetched_partition import Data, FetchedPartition, Key, Position
 from klamm.server.replication.following import State, Verdict
 from klamm.server.replication.leader_offsets import LeaderOffsets
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from klamm.kproto.schema import Message
     from klamm.runtime.clock import Timer
-    from klamm.runtime.io_thread import Completion
+    from klamm.runtime.reply import Reply
     from klamm.server.network.broker_channels import BrokerChannels
     from klamm.server.quotas.replication_quota import ReplicationQuota
     from klamm.server.replication.followed_partition import FollowedPartition
@@ -81,7 +81,7 @@ class ReplicaFetcher:
         self._session_id = self._session_epoch = 0
         self._is_in_flight = self._is_closed = False
         self._writes = 0
-        self._delays: Delays[FetchedPartition] = Delays(ports.brokers.clock, self._end_delays)
+        self._delays: Timers[FetchedPartition, None] = Timers(ports.brokers.clock, self._end_delays)
         self._retry_timer: Timer | None = None
 
     # -- partitions --
@@ -108,13 +108,12 @@ class ReplicaFetcher:
             self._changed[fetched.key] = fetched
         else:
             fetched.pending_writes = 1
-            pending.add_done_callback(partial(self._start_again, fetched))
+            pending.then(partial(self._start_again, fetched))
 
-    def _start_again(self, fetched: FetchedPartition, pending: Completion) -> None:
+    def _start_again(self, fetched: FetchedPartition, error: Exception | None) -> None:
         """The write or sync that `fetched` had to wait for has ended."""
         if self._partitions.get(fetched.key) is not fetched:
             return
-        error = pending.exception()
         if error is None:
             self.add(fetched.partition, fetched.failures)
         else:
@@ -257,7 +256,7 @@ class ReplicaFetcher:
             fetched.truncate(data.diverging_epoch)
             self._changed[fetched.key] = fetched
             return
-        written: Completion | None = None
+        written: Reply[None] | None = None
         if data.records:
             quota, partition = self._ports.quota, fetched.partition
             if quota.is_throttled(partition.topic, partition.index):
@@ -269,13 +268,12 @@ class ReplicaFetcher:
             return
         fetched.pending_writes += 1
         self._writes += 1
-        written.add_done_callback(partial(self._written, fetched, data))
+        written.then(partial(self._written, fetched, data))
 
-    def _written(self, fetched: FetchedPartition, data: Data, write: Completion) -> None:
+    def _written(self, fetched: FetchedPartition, data: Data, error: Exception | None) -> None:
         fetched.pending_writes -= 1
         self._writes -= 1
         if self._partitions.get(fetched.key) is fetched:
-            error = write.exception()
             if error is None:
                 self._guarded(fetched, partial(self._appended, fetched, data))
             else:
@@ -325,7 +323,7 @@ class ReplicaFetcher:
         except Exception as error:
             self._failed(fetched, error)
 
-    def _failed(self, fetched: FetchedPartition, error: BaseException) -> None:
+    def _failed(self, fetched: FetchedPartition, error: Exception) -> None:
         """Start again later, from the log as it is then: the failed work may have been done in part."""
         name, delay_ms = f"{fetched.partition.topic}-{fetched.partition.index}", float(self._ports.settings.backoff_ms)
         if isinstance(error, KafkaError):
@@ -340,10 +338,10 @@ class ReplicaFetcher:
     def _delay(self, fetched: FetchedPartition, delay_ms: float) -> None:
         self._leave_session(fetched)
         fetched.is_delayed = True
-        self._delays.add(fetched, delay_ms)
+        self._delays.set(fetched, delay_ms, None)
 
-    def _end_delays(self, expired: list[FetchedPartition]) -> None:
-        for fetched in expired:
+    def _end_delays(self, first: FetchedPartition, _: None) -> None:
+        for fetched in (first, *self._delays.take_due()):  # together, so that one request fetches them all
             if self._partitions.get(fetched.key) is not fetched:
                 continue
             if fetched.failures or fetched.state.state is State.TRUNCATING:

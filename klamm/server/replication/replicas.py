@@ -16,8 +16,8 @@ from klamm.kproto.uuids import LOST_DIR, uuid_text
 from klamm.log.dirs.log_dir import TooManyOpenFiles
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.metadata.image.topics import TopicPartition
-from klamm.runtime.in_turns import InTurns
 from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Lane
 from klamm.server.replication.followed_partition import FollowedPartition
 from klamm.server.replication.leadership import Leadership
 from klamm.server.replication.log_dir_moves import LogDirMoves
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.metadata.image.partition import PartitionRegistration
     from klamm.runtime.clock import Timer
-    from klamm.runtime.io_thread import Completion
+    from klamm.runtime.reply import Reply
     from klamm.server.config.settings import Settings
     from klamm.server.quotas.replication_quota import ReplicationQuota
     from klamm.server.replication.partition import Partition
@@ -52,9 +52,9 @@ class Replicas(ReplicaIndex):
         self._node_id = node_id
         self._log_dirs = log_dirs
         self._settings = settings
-        self._context = ReplicationContext(node_id, settings, log_dirs.clock, ports)
+        self._context = ReplicationContext(node_id, settings, log_dirs.runtime.clock, ports)
         self._leadership = Leadership(node_id, settings, self._context)
-        self._in_turns = InTurns(log_dirs.clock)
+        self._lane = Lane(log_dirs.runtime.steps)
         self._applied_offset = -1
         self._listeners: list[Callable[[Partition, bool], None]] = []
         self._unopened: set[TopicPartition] = set()
@@ -66,7 +66,7 @@ class Replicas(ReplicaIndex):
         """Called with (topic id, partition, directory id) of a replica whose directory differs from the metadata."""
         self.moves = LogDirMoves(
             log_dirs,
-            log_dirs.clock,
+            log_dirs.runtime.clock,
             self._context.moving_quota,
             lambda topic_id, index, directory_id: self.report_directory(topic_id, index, directory_id),
             self._moved,
@@ -105,10 +105,10 @@ class Replicas(ReplicaIndex):
         """
         self.image = self._context.image = image
         self._context.reconfigure()
-        self._in_turns.do(self._start_all(image))
+        self._lane.do(self._start_all(image))
         self._context.every_half_lag(self._check_isr)
 
-    def _start_all(self, image: MetadataImage) -> Iterator[Completion | None]:
+    def _start_all(self, image: MetadataImage) -> Iterator[Reply[None] | None]:
         self._leadership.on_metadata_change()
         for topic in image.topics.by_id.values():
             for index, registration in topic.partitions.items():
@@ -119,7 +119,7 @@ class Replicas(ReplicaIndex):
 
     def applied_offset(self, last_offset: int) -> int:
         """The offset up to which the replicas have applied the metadata; `last_offset` is that of the latest image."""
-        return last_offset if self._in_turns.is_idle else self._applied_offset
+        return last_offset if self._lane.is_idle else self._applied_offset
 
     def applied(self) -> Reply[None]:
         """Resolved when the replicas have applied the latest metadata."""
@@ -130,17 +130,17 @@ class Replicas(ReplicaIndex):
             yield None
 
         # In a turn of its own: this may be called while the metadata is being published.
-        self._context.clock.call_soon(lambda: self._in_turns.do(resolve()))
+        self._context.clock.call_soon(lambda: self._lane.do(resolve()))
         return reply
 
     def publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Apply a metadata change: at once if it is small, else over several turns of the event loop."""
         self.image = self._context.image = image
-        self._in_turns.do(self._apply(delta, image))
+        self._lane.do(self._apply(delta, image))
 
     def _update(
         self, image: MetadataImage, tp: TopicPartition, registration: PartitionRegistration
-    ) -> Iterator[Completion | None]:
+    ) -> Iterator[Reply[None] | None]:
         """Lead or follow a partition, according to its registration."""
         key = tp.topic_id, tp.partition_id
         if key not in self._led_by_id and key not in self._followed_by_id:
@@ -161,7 +161,7 @@ class Replicas(ReplicaIndex):
         except Exception:
             log.exception("cannot apply the metadata to %s", name)
 
-    def _apply(self, delta: MetadataDelta, image: MetadataImage) -> Iterator[Completion | None]:
+    def _apply(self, delta: MetadataDelta, image: MetadataImage) -> Iterator[Reply[None] | None]:
         """One partition per step."""
         self._leadership.on_metadata_change()
         if delta.topics is not None:
@@ -194,7 +194,7 @@ class Replicas(ReplicaIndex):
                 yield None
 
     def _check_isr(self) -> None:
-        self._in_turns.do(self._check_all_isrs())
+        self._lane.do(self._check_all_isrs())
 
     def _check_all_isrs(self) -> Iterator[None]:
         for number, partition in enumerate(list(self)):
@@ -297,7 +297,7 @@ class Replicas(ReplicaIndex):
             log.warning("cannot open %s-%d yet, retrying: %s", *key, error.message)
             self._unopened.add(tp)
             if self._retry_timer is None:
-                self._retry_timer = self._log_dirs.clock.call_later(_RETRY_MS, self._retry)
+                self._retry_timer = self._log_dirs.runtime.clock.call_later(_RETRY_MS, self._retry)
             return None
         except KafkaError as error:
             log.error("cannot open %s-%d: %s", *key, error.message)
@@ -308,9 +308,9 @@ class Replicas(ReplicaIndex):
 
     def _retry(self) -> None:
         self._retry_timer = None
-        self._in_turns.do(self._open_again())
+        self._lane.do(self._open_again())
 
-    def _open_again(self) -> Iterator[Completion | None]:
+    def _open_again(self) -> Iterator[Reply[None] | None]:
         unopened, self._unopened = self._unopened, set()
         for tp in unopened:
             image = self.image
@@ -402,6 +402,6 @@ class Replicas(ReplicaIndex):
         """Stop fetching and send no more requests. The logs stay open."""
         if self._retry_timer is not None:
             self._retry_timer.cancel()
-        self._in_turns.close()
+        self._lane.close()
         self._context.close()
         self.moves.close()

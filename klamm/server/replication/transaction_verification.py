@@ -17,9 +17,8 @@ from klamm.server.replication.transaction_partitions import Operation
 
 if TYPE_CHECKING:
     from klamm.log.partition.leader_append import Appended
-    from klamm.runtime.clock import Clock
+    from klamm.runtime.runtime import Runtime
     from klamm.server.config.settings import Settings
-    from klamm.server.replication.batch_checks import BatchChecks
     from klamm.server.replication.partition import Partition
     from klamm.server.replication.replica_index import ReplicaIndex
     from klamm.server.replication.transaction_partitions import TransactionPartitions
@@ -57,7 +56,6 @@ class _Waiting(NamedTuple):
     operation: Operation
     batch: memoryview
     acks: int
-    checks: BatchChecks
     later: Reply[Appended]
 
     @property
@@ -78,10 +76,11 @@ class TransactionVerification:
         replicas: ReplicaIndex,
         partitions: TransactionPartitions,
         settings: Settings,
-        clock: Clock,
+        runtime: Runtime,
         retries: Retries,
     ) -> None:
-        self._replicas, self._partitions, self._settings, self._clock = replicas, partitions, settings, clock
+        self._replicas, self._partitions, self._settings = replicas, partitions, settings
+        self._runtime, self._clock = runtime, runtime.clock
         self._retries = retries
         self._queues: dict[_Key, deque[_Waiting]] = {}
 
@@ -98,7 +97,7 @@ class TransactionVerification:
         producer_id, epoch, sequence = producer
         adds = operation is Operation.ADD
         found = partition.log.producers.begin_verification(
-            producer_id, epoch, sequence, self._clock.time_ms(), begins_at_zero=adds
+            producer_id, epoch, sequence, self._runtime.kafka_clock.time_ms(), begins_at_zero=adds
         )
         if found is None or found.verified_epoch == epoch:
             return None
@@ -121,7 +120,6 @@ class TransactionVerification:
         operation: Operation,
         batch: memoryview,
         acks: int,
-        checks: BatchChecks,
     ) -> Appended | Reply[Appended]:
         """Append a transactional batch of a client as `Partition.produce` does, after its verification.
 
@@ -136,8 +134,8 @@ class TransactionVerification:
             else self.verify(partition, transactional_id, producer, operation)
         )
         if queue is None and asked is None:
-            return partition.produce(batch, self._clock.time_ms(), acks, checks)
-        waiting = _Waiting(transactional_id, operation, memoryview(bytearray(batch)), acks, checks, Reply())
+            return partition.produce(batch, self._runtime.kafka_clock.time_ms(), acks, self._runtime)
+        waiting = _Waiting(transactional_id, operation, memoryview(bytearray(batch)), acks, Reply())
         if queue is not None:
             queue.append(waiting)
         if asked is not None:
@@ -185,7 +183,9 @@ class TransactionVerification:
     def _append(self, key: _Key, waiting: _Waiting) -> None:
         try:
             partition = self._replicas.by_id(key[0], key[1])  # the leader may have changed
-            appended = partition.produce(waiting.batch, self._clock.time_ms(), waiting.acks, waiting.checks)
+            appended = partition.produce(
+                waiting.batch, self._runtime.kafka_clock.time_ms(), waiting.acks, self._runtime
+            )
             partition.wake_followers()
         except Exception as error:
             waiting.later.resolve(error)

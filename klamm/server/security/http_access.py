@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final
 from klamm.http.message import TEXT, Response, text_response
 from klamm.kproto.request import ANONYMOUS
 from klamm.metadata.scram_keys import ITERATIONS_MIN, MECHANISMS, keys_of, salted_password
-from klamm.runtime.io_thread import new_thread_io
 from klamm.runtime.reply import Reply, mapped
 from klamm.server.cluster_client import context_of
 from klamm.server.http_services import asks_users, http_listener
@@ -26,7 +25,6 @@ if TYPE_CHECKING:
     from klamm.http.message import Handler, Request
     from klamm.http.streamed_body import StreamedBody
     from klamm.kproto.metadata_records import UserScramCredentialRecord
-    from klamm.runtime.io_thread import IoThread
     from klamm.runtime.network import TlsContext
     from klamm.server.broker import Broker
     from klamm.server.http_services import HttpService
@@ -235,8 +233,6 @@ class Passwords:
     def __init__(self, broker: Broker, mechanisms: list[int]) -> None:
         self._broker, self._mechanisms = broker, mechanisms
         self._secret = broker.entropy.uuid()
-        self._thread: IoThread | None = None
-        self._pending_count = 0
         self._verified: dict[str, tuple[UserScramCredentialRecord, bytes]] = {}
 
     def stored(self, name: str) -> UserScramCredentialRecord | None:
@@ -253,29 +249,20 @@ class Passwords:
             return f"User:{name}"
         if not self._mechanisms:
             return None
-        if self._thread is None:
-            self._thread = new_thread_io("klamm-passwords", 1)
-        reply: Reply[str | None] = Reply()
-        equal: list[bool] = []
 
-        def compare() -> None:
+        def compare() -> bool:
             code, salt, iterations = self._mechanisms[0], self._secret, ITERATIONS_MIN
             if found is not None:
                 code, salt, iterations = found.mechanism, bytes(found.salt), found.iterations
             stored_key, _ = keys_of(code, salted_password(code, password, salt, iterations))
-            equal.append(found is not None and hmac.compare_digest(stored_key, bytes(found.stored_key)))
+            return found is not None and hmac.compare_digest(stored_key, bytes(found.stored_key))
 
-        def compared(_: object) -> None:
-            self._pending_count -= 1
-            if not self._pending_count and self._thread is not None:
-                self._thread.close()  # the end of the node is not known here
-            is_equal = equal == [True]
-            if is_equal and found is not None:
-                if len(self._verified) >= _VERIFIED_MAX:
-                    self._verified.clear()
-                self._verified[name] = found, mark
-            reply.resolve(f"User:{name}" if is_equal else None)
+        def principal(is_equal: bool) -> str | None:
+            if not is_equal or found is None:
+                return None
+            if len(self._verified) >= _VERIFIED_MAX:
+                self._verified.clear()
+            self._verified[name] = found, mark
+            return f"User:{name}"
 
-        self._pending_count += 1
-        self._thread.submit(compare, compared)
-        return reply
+        return self._broker.runtime.in_thread(compare, "passwords").map(principal)

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from klamm.client.sasl_login import Login
     from klamm.runtime.clock import Clock
     from klamm.runtime.network import Network
+    from klamm.runtime.runtime import Runtime
     from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.config.listener_settings import ListenerSettings
@@ -55,36 +56,38 @@ def follow_stores(broker: Broker) -> None:
             network.current.follow(broker, broker.config.of_listener(network.listener))
 
 
-def channels_to_brokers(config: BrokerConfig, network: Network, clock: Clock) -> Channels:
+def channels_to_brokers(config: BrokerConfig, network: Network, runtime: Runtime) -> Channels:
     """Raises ConfigError."""
-    return _channels(config, network, clock, config.listeners.inter_broker, _BETWEEN_BROKERS)
+    return _channels(config, network, runtime, config.listeners.inter_broker, _BETWEEN_BROKERS)
 
 
-def channels_to_controllers(config: BrokerConfig, network: Network, clock: Clock) -> Channels:
+def channels_to_controllers(config: BrokerConfig, network: Network, runtime: Runtime) -> Channels:
     """Raises ConfigError."""
     listeners = config.listeners
     if not listeners.controller_names:
-        return Channels(network, clock)
-    return _channels(config, network, clock, listeners.controller_names[0], _TO_CONTROLLERS)
+        return Channels(network, runtime.clock)
+    return _channels(config, network, runtime, listeners.controller_names[0], _TO_CONTROLLERS)
 
 
-def _channels(config: BrokerConfig, network: Network, clock: Clock, listener: str, mechanism_setting: str) -> Channels:
+def _channels(
+    config: BrokerConfig, network: Network, runtime: Runtime, listener: str, mechanism_setting: str
+) -> Channels:
     settings, login = config.of_listener(listener), None
     if settings.protocol.endswith("SSL"):
-        network = TlsNetwork(config, listener, clock)
+        network = TlsNetwork(config, listener, runtime.clock)
     if settings.protocol.startswith("SASL_"):
         try:
-            login = _login(config, settings.of(config.string(mechanism_setting)), clock, mechanism_setting)
+            login = _login(config, settings.of(config.string(mechanism_setting)), runtime, mechanism_setting)
         except ConfigError as error:
             # A single node has no one to connect to.
             if config.quorum_voters.keys() == {config.node_id}:
                 log.warning("this node cannot authenticate to nodes that join it: %s", error)
             elif not is_standalone(config):
                 raise
-    return Channels(network, clock, login)
+    return Channels(network, runtime.clock, login)
 
 
-def _login(config: BrokerConfig, settings: ListenerSettings, clock: Clock, mechanism_setting: str) -> Login:
+def _login(config: BrokerConfig, settings: ListenerSettings, runtime: Runtime, mechanism_setting: str) -> Login:
     """The credentials of this node, from the login module of the listener. Raises ConfigError."""
     from klamm.client.sasl_login import PLAIN, SCRAM_HASHES, SaslLogin
     from klamm.server.security.sasl.jaas import login_modules, options_of
@@ -97,7 +100,7 @@ def _login(config: BrokerConfig, settings: ListenerSettings, clock: Clock, mecha
         from klamm.server.security.sasl.token_login import TokenLogin
 
         options = options_of(modules, "OAuthBearerLoginModule")
-        return TokenLogin(_token_settings(settings), options, config.java_properties, clock)
+        return TokenLogin(_token_settings(settings), options, config.java_properties, runtime)
     # As in Java, the first user of a section applies, also if it is in the module of another mechanism.
     for _, options in modules:
         if "username" in options and "password" in options:

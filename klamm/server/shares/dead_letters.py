@@ -16,7 +16,7 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import HEADER_SIZE, Record, batches, build_batch, iter_records
 from klamm.metadata.features import SHARE_VERSION
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Steps, Work
+from klamm.runtime.steps import Scope, Work
 
 if TYPE_CHECKING:
     from klamm.metadata.image.topics import TopicImage
@@ -67,7 +67,7 @@ class DeadLetters:
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
         self._open: dict[int, BrokerChannel | LocalChannel] = {}
-        self._steps = Steps(lambda: broker.clock)
+        self._steps = Scope(broker.runtime.steps)
 
     def are_written(self, settings: ShareGroupSettings) -> bool:
         """Whether a group has a dead-letter topic."""
@@ -89,7 +89,8 @@ class DeadLetters:
     def _write(self, letter: DeadLetter, settings: ShareGroupSettings) -> Work[None]:
         yield
         name, failures = settings.dead_letter_topic, 0
-        outbox = _Outbox(letter, settings.copies_dead_letters, self._broker.clock.time_ms(), self._broker.is_lenient)
+        now_ms = self._broker.kafka_clock.time_ms()
+        outbox = _Outbox(letter, settings.copies_dead_letters, now_ms, self._broker.is_lenient)
         while outbox.left:
             try:
                 yield from self._write_batch(name, letter.partition.index, outbox)

@@ -51,7 +51,7 @@ class ShareStates(Protocol):
 class SharePorts(NamedTuple):
     """What the share partitions of one broker share."""
 
-    clock: Clock
+    kafka_clock: Clock
     states: ShareStates
     dead_letters: DeadLetters
 

@@ -61,7 +61,7 @@ class SharePartitions:
         if found is None:
             settings = partial(self.settings, key.group_id)
             broker = self._broker
-            ports = SharePorts(broker.clock, broker.share_states, self._dead_letters)
+            ports = SharePorts(broker.kafka_clock, broker.share_states, self._dead_letters)
             found = SharePartition(key.group_id, partition, ports, settings)
             self._by_key[key] = found
         if found.failure is not None:

@@ -10,6 +10,7 @@ from klamm.kproto.messages.consumer_group_heartbeat import ConsumerGroupHeartbea
 from klamm.kproto.metadata_records import PartitionRecord, RemoveTopicRecord, TopicRecord
 from klamm.metadata.image.image import EMPTY, MetadataDelta
 from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from tests.coordinators.group_lab import GroupLab, result
 
 OwnedTopic = ConsumerGroupHeartbeatRequest.TopicPartitions
@@ -36,7 +37,7 @@ class ConsumerLab(GroupLab):
         self.coordinator.close()
         self.coordinator = GroupCoordinator(
             self.settings,
-            self.clock,
+            Runtime(self.clock),
             self.entropy,
             lambda: 1,
             lambda: self.image,

@@ -10,6 +10,7 @@ from klamm.kproto.messages.alter_share_group_offsets import AlterShareGroupOffse
 from klamm.kproto.messages.delete_share_group_offsets import DeleteShareGroupOffsetsRequest
 from klamm.kproto.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from klamm.runtime.steps import Steps
 from tests.coordinators.consumer.consumer_lab import ConsumerLab
 from tests.coordinators.group_lab import result
@@ -72,7 +73,7 @@ class ShareGroupLab(ConsumerLab):
         self.coordinator.close()
         self.coordinator = GroupCoordinator(
             self.settings,
-            self.clock,
+            Runtime(self.clock),
             self.entropy,
             lambda: 1,
             lambda: self.image,
@@ -84,7 +85,7 @@ class ShareGroupLab(ConsumerLab):
 
     def done(self, work: Any) -> Any:
         """The response of a request that needs the share coordinator."""
-        response = Steps(lambda: self.clock).begin(work)
+        response = Steps(self.clock).begin(work)
         self.advance(1)
         return result(response)
 

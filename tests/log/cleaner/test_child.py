@@ -27,6 +27,7 @@ from klamm.log.log_config import LogConfig
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.io_thread import InlineIo, ThreadIo
+from klamm.runtime.runtime import Runtime
 
 CONFIG = {"cleanup.policy": "compact", "internal.segment.bytes": 4000, "min.cleanable.dirty.ratio": 0.1}
 
@@ -61,8 +62,14 @@ async def _clean(directory: Path, new_child: Callable[[], CleanerChild] | None, 
     """Write a log, run the cleaner until a condition holds, close everything."""
     loop = asyncio.get_running_loop()
     clock = SystemClock(loop)
-    dirs = LogDirs([str(directory)], disk=RealDisk(), clock=clock, entropy=SystemEntropy(), writer=InlineIo(),
-                   flusher=InlineIo())  # fmt: skip
+    dirs = LogDirs(
+        [str(directory)],
+        disk=RealDisk(),
+        runtime=Runtime(clock),
+        entropy=SystemEntropy(),
+        writer=InlineIo(),
+        flusher=InlineIo(),
+    )
     dirs.open()
     log = dirs.create("t", 0, bytes(15) + b"\1", LogConfig(CONFIG))
     for n in range(200):

@@ -13,13 +13,12 @@ from klamm.kproto.messages.broker_heartbeat import BrokerHeartbeatRequest
 from klamm.kproto.messages.broker_registration import BrokerRegistrationRequest
 from klamm.kproto.messages.unregister_broker import UnregisterBrokerRequest
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision
+from klamm.log.machine import CancelTimer, Decision, SetTimer
 from klamm.metadata.controller.broker_sessions import SessionKey
 from klamm.metadata.controller.brokers import BrokerControl
 from klamm.metadata.controller.leadership import Leadership
 from klamm.metadata.features import BOOTSTRAP, SUPPORTED
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
-from klamm.runtime.timers import CancelTimer, SetTimer
 
 TOPIC = b"t" * 16
 

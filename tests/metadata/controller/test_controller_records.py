@@ -20,7 +20,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.json_form import from_json, to_json
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import uuid_bytes
-from klamm.log.machine import Decision
+from klamm.log.machine import CancelTimer, Decision, SetTimer
 from klamm.metadata.controller.broker_sessions import SessionKey
 from klamm.metadata.controller.config_changes import EffectiveConfig
 from klamm.metadata.controller.controller import Controller, ControllerSettings
@@ -30,7 +30,6 @@ from klamm.metadata.image.image import EMPTY
 from klamm.metadata.record_codec import TYPES, record_version
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.steps import do_at_once
-from klamm.runtime.timers import CancelTimer, SetTimer
 
 DATA = Path(__file__).parents[2] / "data" / "controller_records" / "stories"
 CLASSES = {cls.__name__: cls for cls in TYPES.values()}

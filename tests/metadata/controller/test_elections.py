@@ -10,12 +10,12 @@ from klamm.kproto import errors
 from klamm.kproto import metadata_records as m
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.elect_leaders import ElectLeadersRequest
+from klamm.log.machine import SetTimer
 from klamm.metadata.controller.elections import ELECTIONS_MAX, ElectionControl, ElectionSettings
 from klamm.metadata.controller.leadership import Leadership
 from klamm.metadata.features import BOOTSTRAP
 from klamm.metadata.image.image import EMPTY, TOPIC_RESOURCE, MetadataDelta, MetadataImage
 from klamm.runtime.steps import do_at_once
-from klamm.runtime.timers import SetTimer
 
 TOPIC = b"t" * 16
 SETTINGS = ElectionSettings(balance_interval_ms=300_000, unclean_interval_ms=60_000)

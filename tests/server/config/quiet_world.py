@@ -140,6 +140,7 @@ class World:
     async def create_topic(self, name: str, partitions: int = 1, replicas: int = 1, **configs: str) -> None:
         named = {key.replace("_", "."): value for key, value in configs.items()}
         await sim_admin.create_topic(self.client, name, partitions, replicas, named)
+        await self.until(lambda: name in self.image.topics.by_name)
 
 
 class _Watched(HostNetwork):

@@ -164,6 +164,7 @@ def test_unclean_elections(interval_ms: int) -> None:
 
     async def story(world: World) -> float:
         await world.create_topic("t", 1, 2)
+        await world.rest(100)  # a replica that was never created would count as lost
         first, second = partition(world).replicas
         machines = world.cluster.machines
         machines[first].kill()

@@ -20,6 +20,7 @@ from klamm.kproto.uuids import uuid_text
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from klamm.runtime.steps import Steps, Work
 from klamm.server.broker import Broker
 from klamm.server.network.routes import find_route
@@ -118,7 +119,7 @@ class GroupBroker:
     """The ports that group handlers use, and the clock behind them."""
 
     def __init__(self, topics: dict[str, int]) -> None:
-        self.clock = FakeClock()
+        self.clock = self.kafka_clock = FakeClock()
         self.metadata = _Metadata()
         self.metadata.apply(broker_record())
         for name, partitions in topics.items():
@@ -126,9 +127,9 @@ class GroupBroker:
         self.topics = _Topics(self.metadata)
         self.node_id, self.is_lenient = 1, True
         self.replicas = _Replicas()
-        self.groups = GroupCoordinator(SETTINGS, self.clock, SeededEntropy(1), lambda: PARTITIONS)
+        self.groups = GroupCoordinator(SETTINGS, Runtime(self.clock), SeededEntropy(1), lambda: PARTITIONS)
         ports = CoordinatorPorts(lambda: PARTITIONS, lambda: self.metadata.image, lambda: 1, _no_channel)
-        self.transactions = TransactionCoordinator(TransactionSettings(), self.clock, ports)
+        self.transactions = TransactionCoordinator(TransactionSettings(), Runtime(self.clock), ports)
         self.partitions = [FakePartition() for _ in range(PARTITIONS)]
         for index, partition in enumerate(self.partitions):
             self.groups.on_leadership(index, partition)
@@ -143,7 +144,7 @@ class GroupBroker:
         try:
             answer = route.handle(cast(Broker, self), context, decoded)
             if isinstance(answer, Generator):
-                answer = Steps(lambda: self.clock).begin(answer)
+                answer = Steps(self.clock).begin(answer)
             return answer.future() if isinstance(answer, Reply) else answer
         except KafkaError as error:
             return route.response(error_code=error.code)  # as dispatch does

@@ -42,7 +42,7 @@ async def ask(lab: Lab, **more: Any) -> FetchResponse:
     request = FetchRequest(**{"max_wait_ms": 0, "min_bytes": 1, **more})
     answer: Any = fetch.handle(lab[1].broker, lab[1].context(apis.FETCH, 18), request)
     if not isinstance(answer, FetchResponse | Reply):
-        answer = Steps(lambda: lab.clock).begin(answer)
+        answer = Steps(lab.clock).begin(answer)
     return await answer.future() if isinstance(answer, Reply) else answer
 
 

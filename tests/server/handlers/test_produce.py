@@ -17,9 +17,9 @@ from klamm.log.log_config import LogConfig
 from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
 from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from klamm.runtime.steps import do_at_once
 from klamm.server.handlers import produce
-from klamm.server.replication.batch_checks import BatchChecks
 from klamm.server.replication.partition import Partition
 from tests.log.conftest import Lab
 
@@ -70,7 +70,12 @@ class Served:
 
     def __init__(self, by_hand: bool) -> None:
         lab = Lab()
-        ports = {"replicas": Replicas(lab), "clock": lab.clock, "batch_checks": BatchChecks(InlineIo())}
+        ports = {
+            "replicas": Replicas(lab),
+            "clock": lab.clock,
+            "kafka_clock": lab.clock,
+            "runtime": Runtime(lab.clock, new_io=lambda *_: InlineIo()),
+        }
         self.broker: Any = type("Broker", (), ports)()
         self._by_hand = by_hand
 

@@ -60,7 +60,7 @@ def end(lab: Lab, *producers: int, broker: int = 1, commit: bool = True, topic: 
     work = write_txn_markers.handle(
         server.broker, server.context(apis.WRITE_TXN_MARKERS, 2), WriteTxnMarkersRequest(markers=markers)
     )
-    reply: Any = Steps(lambda: lab.clock).begin(work)
+    reply: Any = Steps(lab.clock).begin(work)
 
     def codes(response: WriteTxnMarkersResponse) -> list[int]:
         return [marker.topics[0].partitions[0].error_code for marker in response.markers]

@@ -81,7 +81,7 @@ class Lab:
         context = RequestContext(request.__schema__.key, version, "me", "", "PLAINTEXT", 1)
         response, came = handler.handle(self.broker, context, request), []
         if isinstance(response, Generator):
-            response = Steps(lambda: self.clock).begin(response)
+            response = Steps(self.clock).begin(response)
         response.then(came.append) if isinstance(response, Reply) else came.append(response)
         return came
 

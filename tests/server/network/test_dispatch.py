@@ -15,6 +15,7 @@ from klamm.kproto.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.kproto.request import RequestContext
 from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from klamm.server.network import dispatch
 from klamm.server.network.api_table import ROWS
 from klamm.server.network.dispatch import Dispatcher
@@ -41,7 +42,7 @@ class Served:
         route = Route(ROWS[apis.HEARTBEAT], apis.HEARTBEAT, apis.BROKER)
         route.handle = self._handle
         monkeypatch.setattr(dispatch, "find_route", lambda key, kind: route)
-        broker: Any = SimpleNamespace(policies=None, request_counts=RequestCounts())
+        broker: Any = SimpleNamespace(runtime=Runtime(FakeClock()), policies=None, request_counts=RequestCounts())
         self._dispatcher = Dispatcher(broker, "PLAINTEXT", apis.BROKER)
 
     def _handle(self, broker: object, context: RequestContext, request: HeartbeatRequest) -> Any:
@@ -122,7 +123,9 @@ class TestRequestsForTheController:
         route = Route(ROWS[apis.CREATE_TOPICS], apis.CREATE_TOPICS, apis.BROKER)
         route.handle = lambda *_: self.decide()
         monkeypatch.setattr(dispatch, "find_route", lambda key, kind: route)
-        broker: Any = SimpleNamespace(controller=self.controller, policies=None, request_counts=RequestCounts())
+        broker: Any = SimpleNamespace(
+            controller=self.controller, runtime=Runtime(FakeClock()), policies=None, request_counts=RequestCounts()
+        )
         row = CreateTopicsRequest.CreatableTopic
         topic = row(name="t", num_partitions=1, replication_factor=1, assignments=[], configs=[])
         body = CreateTopicsRequest(topics=[topic], timeout_ms=1).encode(self.VERSION)
@@ -184,7 +187,9 @@ class TestOrderOfProduce:
         route = Route(ROWS[apis.PRODUCE], apis.PRODUCE, apis.BROKER)
         route.read_small, route.handle_small, route.handle = self.read_small, self.handle_small, self.handle
         monkeypatch.setattr(dispatch, "find_route", lambda key, kind: route)
-        broker: Any = SimpleNamespace(clock=self.clock, policies=None, request_counts=RequestCounts())
+        broker: Any = SimpleNamespace(
+            clock=self.clock, runtime=Runtime(self.clock), policies=None, request_counts=RequestCounts()
+        )
         self.dispatcher, self.connection = Dispatcher(broker, "PLAINTEXT", apis.BROKER), FakeConnection()
 
     def read_small(self, frame: memoryview, body_at: int, version: int) -> Any:

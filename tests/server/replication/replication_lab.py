@@ -25,12 +25,13 @@ from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.metadata.image.partition import PartitionRegistration
-from klamm.runtime import in_turns
+from klamm.runtime import steps
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import InlineIo, IoThread
 from klamm.runtime.network import TcpNetwork
 from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from klamm.server.broker import Broker
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.settings import Settings
@@ -40,7 +41,6 @@ from klamm.server.network.broker_channels import BrokerChannels
 from klamm.server.network.dispatch import Dispatcher
 from klamm.server.network.listener import Limits, Listener
 from klamm.server.network.memory import RequestMemory
-from klamm.server.replication.batch_checks import BatchChecks
 from klamm.server.replication.replicas import Replicas
 from klamm.server.replication.replication_context import ReplicationPorts
 from klamm.server.replication.transaction_partitions import TransactionPartitions
@@ -79,8 +79,9 @@ class LabBroker:
     async def start(self) -> None:
         lab, clock = self.lab, self.lab.clock
         entropy = SeededEntropy(self.node_id)
+        runtime = Runtime(clock, new_io=lambda *_: InlineIo())
         self.log_dirs = LogDirs(
-            self.dirs, disk=self.disk, clock=clock, entropy=entropy, writer=self.writer, flusher=self.flusher
+            self.dirs, disk=self.disk, runtime=runtime, entropy=entropy, writer=self.writer, flusher=self.flusher
         )
         if self.log_dirs.open() is None:
             self.log_dirs.format("cluster", self.node_id)
@@ -90,7 +91,7 @@ class LabBroker:
         self.replicas = Replicas(self.node_id, self.log_dirs, settings, ports)
         self.replicas.report_directory = self._assign
         broker = self.broker = Broker()
-        broker.batch_checks = BatchChecks(InlineIo())
+        broker.runtime, broker.kafka_clock = runtime, runtime.kafka_clock
         broker.node_id, broker.config, broker.settings, broker.clock = self.node_id, self.config, settings, clock
         broker.replicas, broker.log_dirs, broker.entropy = self.replicas, self.log_dirs, entropy
         self.partitions_to_txn = TransactionPartitions(
@@ -102,7 +103,7 @@ class LabBroker:
             self.config.int("add.partitions.to.txn.retry.backoff.ms"),
             self.config.int("add.partitions.to.txn.retry.backoff.max.ms"),
         )
-        broker.verification = TransactionVerification(self.replicas, self.partitions_to_txn, settings, clock, retries)
+        broker.verification = TransactionVerification(self.replicas, self.partitions_to_txn, settings, runtime, retries)
         broker.fetch_sessions, broker.fetch_max_bytes = FetchSessions(100, entropy), 1 << 30
         broker.is_lenient = True
         self.listener = Listener(
@@ -207,8 +208,8 @@ class Lab:
         self.holds = False
         """Keep AlterPartition requests in `held`, without a response."""
         self.held: list[Callable[[], None]] = []
-        # Up to STEPS_PER_TURN partitions follow the metadata before `publish` returns, however slow the machine is.
-        self._turns = mock.patch.object(in_turns, "MS_PER_TURN", math.inf)
+        # Up to LANE_STEPS partitions follow the metadata before `publish` returns, however slow the machine is.
+        self._turns = mock.patch.object(steps, "LANE_MS", math.inf)
         self._turns.start()
 
     async def start(

@@ -15,12 +15,12 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.request import RequestContext
 from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
-from klamm.runtime.io_thread import DeferredIo, new_thread_io
+from klamm.runtime.io_thread import DeferredIo
 from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from klamm.runtime.steps import do_at_once
 from klamm.server.handlers import produce
 from klamm.server.network.dispatch import AcksZeroError
-from klamm.server.replication.batch_checks import BatchChecks
 from klamm.server.replication.partition import Partition
 from tests.log.conftest import Lab
 from tests.loop_watchdog import LoopWatchdog
@@ -36,7 +36,8 @@ class Served:
         self.thread = DeferredIo()
         self.partition = Partition("t", TOPIC_ID, 0, self.lab.open(config), 1, 4, [1], lambda _: None)
         self.wakes = 0
-        self.clock, self.replicas, self.batch_checks = self.lab.clock, self, BatchChecks(self.thread)
+        self.clock = self.kafka_clock = self.lab.clock
+        self.replicas, self.runtime = self, Runtime(self.clock, new_io=lambda *_: self.thread)
 
     def get(self, _topic: str, _index: int) -> Partition:
         return self.partition
@@ -143,7 +144,7 @@ def test_epoch_and_replicas_are_checked_at_the_append() -> None:
 def test_nothing_is_appended_after_close() -> None:
     served = Served()
     found = [served.send(served.large()), served.send(served.lab.batch(1))]
-    served.batch_checks.close()
+    served.runtime.close()
     served.thread.run_all()
     assert found == [[], []] and served.stored == []
 
@@ -228,7 +229,7 @@ def test_damaged_and_large() -> None:
 @pytest.mark.soak
 async def test_a_small_batch_with_large_content_does_not_block_the_loop(loop_watchdog: type[LoopWatchdog]) -> None:
     served = Served()
-    served.batch_checks = BatchChecks(new_thread_io("batches", 1))
+    served.runtime = Runtime(served.clock)
     now = served.clock.time_ms()
     million = memoryview(bytearray(build_batch([Record(n, now, None, b"") for n in range(1_000_000)], compression=4)))
     batches = [served.lab.batch(1), served.large(60_000_000), million, served.lab.batch(1, compression=4)]
@@ -240,7 +241,7 @@ async def test_a_small_batch_with_large_content_does_not_block_the_loop(loop_wat
         await eventually(lambda: found[-1])
     assert [result(one).error_code for one in found] == [0] * 4
     assert watchdog.longest_ms < 40
-    served.batch_checks.close()
+    served.runtime.close()
 
 
 def test_many_partitions_are_served_in_steps() -> None:

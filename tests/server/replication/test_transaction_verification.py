@@ -15,6 +15,7 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.log.partition import validation
 from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from klamm.server.handlers import produce
 from klamm.server.replication.transaction_partitions import Operation
 from klamm.server.replication.transaction_verification import Retries, TransactionVerification
@@ -60,7 +61,7 @@ async def started(lab: Lab, **settings: str) -> Coordinator:
         broker.replicas,
         coordinator,  # type: ignore[arg-type]
         broker.settings,
-        lab.clock,
+        Runtime(lab.clock),
         Retries(
             lab[1].config.int("add.partitions.to.txn.retry.backoff.ms"),
             lab[1].config.int("add.partitions.to.txn.retry.backoff.max.ms"),

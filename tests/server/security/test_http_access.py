@@ -68,7 +68,7 @@ async def test_users_of_every_mechanism() -> None:
             assert await status(node, headers) == expected, headers
         refused = await node.http("GET", "/subjects", service="registry")
         assert refused.status == 401
-        assert not [thread for thread in threading.enumerate() if thread.name == "klamm-passwords"]
+    assert not [thread for thread in threading.enumerate() if thread.name == "klamm-passwords"]
 
 
 async def test_rules_for_the_host_of_a_client() -> None:

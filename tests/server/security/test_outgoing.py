@@ -19,6 +19,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_delegation_token import CreateDelegationTokenRequest
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.runtime.network import TcpNetwork
+from klamm.runtime.runtime import Runtime
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.values import ConfigError
 from klamm.server.node import Node
@@ -116,7 +117,7 @@ async def test_a_node_gets_its_token_from_the_issuer(credentials, issuer):
 
     clock = FakeClock()
     clock.time_ms = lambda: now_ms
-    login = channels_to_brokers(config, TcpNetwork(), clock).login
+    login = channels_to_brokers(config, TcpNetwork(), Runtime(clock)).login
     started_ms, counts = time.time() * 1000, []
     for now_ms in (started_ms, started_ms + 400_000, started_ms + 550_000):  # noqa: B007
         await login.token()
@@ -146,7 +147,7 @@ async def test_the_first_user_of_a_section_is_that_of_the_node(tmp_path):
 )
 def test_only_a_single_voter_starts_without_a_login(settings, reason, caplog):
     settings = {f"{OWN}sasl.jaas.config": f"{TOKEN_MODULE};", **settings}
-    assert channels_to_brokers(config_with("OAUTHBEARER", settings), TcpNetwork(), FakeClock()).login is None
+    assert channels_to_brokers(config_with("OAUTHBEARER", settings), TcpNetwork(), Runtime(FakeClock())).login is None
     assert reason in caplog.text
     with pytest.raises(ConfigError, match=reason):
-        channels_to_brokers(config_with("OAUTHBEARER", settings, voter=2), TcpNetwork(), FakeClock())
+        channels_to_brokers(config_with("OAUTHBEARER", settings, voter=2), TcpNetwork(), Runtime(FakeClock()))

@@ -12,6 +12,7 @@ import pytest
 from klamm.metadata.scram_keys import keys_of, salted_password
 from klamm.runtime.io_thread import DeferredIo
 from klamm.runtime.reply import Reply
+from klamm.runtime.runtime import Runtime
 from klamm.server.security.sasl.exchange import AuthenticationError, Identity
 from klamm.server.security.sasl.jaas import LoginModule, parse_jaas, parse_jaas_file
 from klamm.server.security.sasl.oauthbearer import OAuthBearerExchange
@@ -214,7 +215,9 @@ def test_signed_tokens(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None
     public = json.loads(jwt.algorithms.ECAlgorithm.to_jwk(keys[0].public_key()))
     file.write_text(json.dumps({"keys": [{**public, "kid": "1", "alg": "ES256"}]}))
     rules = TokenRules(("kafka",), "issuer")
-    validate = SignedTokens(clock, rules, lambda: json.loads(file.read_text())["keys"], lambda: thread)
+    validate = SignedTokens(
+        Runtime(clock, new_io=lambda *_: thread), rules, lambda: json.loads(file.read_text())["keys"]
+    )
 
     def signed(key: int = 0, kid: str = "1", **claims: Any) -> str:
         now_s = clock.time_ms() // 1000

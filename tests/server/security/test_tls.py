@@ -19,6 +19,7 @@ from klamm.kproto.messages.create_delegation_token import CreateDelegationTokenR
 from klamm.presets.certificates import STORE_PASSWORD, Files, certificates
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork, TlsClientNetwork
+from klamm.runtime.runtime import Runtime
 from klamm.server.config.values import ConfigError
 from klamm.server.node import Node
 from klamm.server.security.outgoing import channels_to_brokers
@@ -229,7 +230,7 @@ async def test_connections_to_other_nodes_use_new_certificates(files: Files, tmp
     trusted = {"ssl.truststore.type": "PEM", "ssl.truststore.location": str(place)}
     async with broker(**settings(keystore_type="PEM", keystore_location=str(files.server)), **trusted) as node:
         host, _, port = node.bootstrap_servers.rpartition(":")
-        channels = channels_to_brokers(node.broker.config, TcpNetwork(), node.clock)
+        channels = channels_to_brokers(node.broker.config, TcpNetwork(), Runtime(node.clock))
 
         async def connect() -> None:
             channel = Channel(channels, host, int(port), client_id="test", request_timeout_ms=5000)

@@ -25,9 +25,8 @@ from klamm.coordinators.groups.group_settings import GroupSettings
 from klamm.coordinators.runtime.changes import Changes
 from klamm.kproto import errors
 from klamm.kproto.messages.join_group import JoinGroupResponse
-from klamm.log.machine import Decision
+from klamm.log.machine import Decision, KeyedCommand
 from klamm.runtime.clock import Clock
-from klamm.runtime.timers import KeyedCommand
 
 log = logging.getLogger(__name__)
 

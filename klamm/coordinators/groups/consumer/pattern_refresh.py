@@ -24,6 +24,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
 from klamm.runtime.clock import Clock
+from klamm.runtime.runtime import Runtime
 from klamm.runtime.steps import MS_PER_TURN, Work
 
 log = logging.getLogger(__name__)
@@ -44,10 +45,10 @@ class PatternRefresh:
     """The patterns of the groups of one shard."""
 
     def __init__(
-        self, groups: Groups, topics: GroupTopics, interval_ms: int, clock: Clock, hidden_topics: HiddenTopics
+        self, groups: Groups, topics: GroupTopics, interval_ms: int, runtime: Runtime, hidden_topics: HiddenTopics
     ) -> None:
         """`interval_ms`: patterns are resolved again after this time, even if there are no new topics."""
-        self._groups, self._topics, self._interval_ms, self._clock = groups, topics, interval_ms, clock
+        self._groups, self._topics, self._interval_ms, self._runtime = groups, topics, interval_ms, runtime
         self._hidden_topics = hidden_topics
         self._running: set[str] = set()
 
@@ -76,7 +77,7 @@ class PatternRefresh:
             patterns[new.pattern] += 1
         wanted = [pattern for pattern, count in patterns.items() if count > 0]
         last = next(iter(subscriptions.resolved.values()), None)
-        now_ms = self._clock.time_ms()
+        now_ms = self._runtime.kafka_clock.time_ms()
         if not wanted or group_id in self._running:
             return
         if last is not None:
@@ -93,7 +94,7 @@ class PatternRefresh:
 
     def _step(self, context: RequestContext, group_id: str, search: _Search) -> Decision[None, Entry]:
         changes = Changes()
-        if not search.continue_for(self._clock, MS_PER_TURN):
+        if not search.continue_for(self._runtime.clock, MS_PER_TURN):
             self._continue(changes, context, group_id, search)
             return changes.decide(None)
         self._running.discard(group_id)

@@ -6,7 +6,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.metadata.scram_keys import ITERATIONS_MIN, MECHANISMS
-from klamm.runtime.io_thread import new_thread_io
 from klamm.server.config.listener_settings import JAAS_CONFIG, OAUTHBEARER, SERVER_HANDLER
 from klamm.server.config.unserved import SIGNED_TOKENS
 from klamm.server.config.values import ConfigError
@@ -122,7 +121,7 @@ def _tokens(broker: Broker, settings: ListenerSettings, options: Mapping[str, st
         settings.get(f"{_OAUTH}.jwks.endpoint.refresh.ms"),
         settings.get(f"{_OAUTH}.jwks.endpoint.retry.backoff.ms"),
     )
-    return SignedTokens(broker.clock, rules, partial(read_keys, issuer), lambda: new_thread_io("klamm-tokens", 1))
+    return SignedTokens(broker.runtime, rules, partial(read_keys, issuer))
 
 
 def _passwords(modules: list[LoginModule]) -> Mapping[str, str]:

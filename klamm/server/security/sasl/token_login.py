@@ -5,9 +5,9 @@ The token comes from the issuer (client credentials grant, RFC 6749) or a file. 
 
 from __future__ import annotations
 
-import asyncio
 import json
 from base64 import b64encode, urlsafe_b64encode
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote_plus, urlencode
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from klamm.client.sasl_login import Ask
-    from klamm.runtime.clock import Clock
+    from klamm.runtime.runtime import Runtime
 
 URL: Final = "sasl.oauthbearer.token.endpoint.url"
 _JAAS: Final = "sasl.jaas.config"
@@ -39,7 +39,7 @@ _RENEW_AFTER: Final = 0.8
 class TokenLogin:
     """`settings` are those of a Kafka client, `options` those of its login module.
 
-    With a `clock` it is the login of a node, which keeps its token and gets a new one on a thread. Commands block.
+    With a `runtime` it is the login of a node, which keeps its token and gets a new one on a thread. Commands block.
     """
 
     def __init__(
@@ -47,10 +47,10 @@ class TokenLogin:
         settings: Mapping[str, str],
         options: Mapping[str, str],
         properties: Mapping[str, str] | None = None,
-        clock: Clock | None = None,
+        runtime: Runtime | None = None,
     ) -> None:
         """`properties`: Java's system properties. Raises ConfigError."""
-        self._settings, self._options, self._clock = settings, options, clock
+        self._settings, self._options, self._runtime = settings, options, runtime
         self._issuer = Issuer(URL, settings[URL], options, properties or {}) if settings.get(URL) else None
         self._token, self._renew_ms = "", 0.0
         if self._issuer is None:
@@ -83,13 +83,13 @@ class TokenLogin:
 
     async def token(self) -> str:
         """A token that has not expired. Raises KafkaError."""
-        now_ms = (self._clock or StoppedClock()).time_ms()
+        now_ms = (StoppedClock() if self._runtime is None else self._runtime.clock).time_ms()
         if self._issuer is None:
             return _unsecured(self._options, now_ms // 1000)
-        if self._clock is None:
+        if self._runtime is None:
             return self._requested(self._issuer)
         if now_ms >= self._renew_ms:
-            self._token = await asyncio.to_thread(self._requested, self._issuer)
+            self._token = await self._runtime.in_thread(partial(self._requested, self._issuer), "login", may_hang=True)
             try:
                 expires_ms = time_ms(decode_token(self._token)[1], "exp") or now_ms
             except InvalidTokenError:

@@ -14,7 +14,7 @@ from klamm.server.security.sasl.oauthbearer import InvalidTokenError, Token
 
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock
-    from klamm.runtime.io_thread import IoThread
+    from klamm.runtime.runtime import Runtime
 
 log = logging.getLogger(__name__)
 
@@ -139,11 +139,8 @@ def _strings(claims: Mapping[str, Any], name: str) -> list[str]:
 class SignedTokens:
     """Tokens that are signed with a key of the issuer. `read_keys` runs on a thread, and raises ValueError."""
 
-    def __init__(
-        self, clock: Clock, rules: TokenRules, read_keys: Callable[[], Keys], thread: Callable[[], IoThread]
-    ) -> None:
-        self._clock, self._rules, self._read_keys, self._new_thread = clock, rules, read_keys, thread
-        self._thread: IoThread | None = None
+    def __init__(self, runtime: Runtime, rules: TokenRules, read_keys: Callable[[], Keys]) -> None:
+        self._runtime, self._clock, self._rules, self._read_keys = runtime, runtime.clock, rules, read_keys
         self._keys: Keys = []
         self._read_ms = float("-inf")
         self._waiting: list[tuple[str, Reply[Token]]] = []
@@ -155,7 +152,7 @@ class SignedTokens:
         reply: Reply[Token] = Reply()
         self._waiting.append((text, reply))
         if len(self._waiting) == 1:
-            self._read()
+            self._runtime.in_thread(self._read_keys, "tokens", may_hang=True).then(self._keys_read)
         return reply
 
     def _validate(self, text: str) -> Token:
@@ -163,20 +160,12 @@ class SignedTokens:
         verify(text, header, self._keys)
         return self._rules.check(claims, self._clock.time_ms())
 
-    def _read(self) -> None:
-        if self._thread is None:
-            self._thread = self._new_thread()
-        found: list[Keys] = []
-        self._thread.submit(lambda: found.append(self._read_keys()), lambda error: self._done(found, error))
-
-    def _done(self, found: list[Keys], error: BaseException | None) -> None:
-        if self._thread is not None:
-            self._thread.close()  # until the next time, as the end of the node is not known here
+    def _keys_read(self, keys: Keys | Exception) -> None:
         self._read_ms = self._clock.monotonic_ms()
-        if found:
-            self._keys = found[0]
+        if isinstance(keys, Exception):
+            log.warning("cannot read the keys for OAUTHBEARER: %s", keys)
         else:
-            log.warning("cannot read the keys for OAUTHBEARER: %s", error)
+            self._keys = keys
         waiting, self._waiting = self._waiting, []
         for text, reply in waiting:
             try:

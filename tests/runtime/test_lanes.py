@@ -1,4 +1,4 @@
-"""Long work in slices: order, limits of a turn, waiting, and the end."""
+"""Lanes: order, limits of a turn, waiting, and the end."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from klamm.runtime.in_turns import MS_PER_TURN, STEPS_PER_TURN, InTurns
-from klamm.runtime.io_thread import Completion
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import LANE_MS, LANE_STEPS, Lane, Steps
 
 
 class Turns:
@@ -48,40 +48,40 @@ def counting(name: str, steps: int, into: list[str]) -> Iterator[None]:
 
 def test_small_work_is_done_at_once(clock: Any) -> None:
     done: list[str] = []
-    turns = InTurns(clock)
-    turns.do(counting("a", 2, done))
-    turns.do(counting("b", 0, done))
+    lane = Lane(Steps(clock))
+    lane.do(counting("a", 2, done))
+    lane.do(counting("b", 0, done))
     assert done == ["a0", "a1", "a done", "b done"] and not clock.due
 
 
 def test_long_work_leaves_the_loop_to_others(clock: Any) -> None:
     done: list[str] = []
-    turns = InTurns(clock)
-    turns.do(counting("a", 3 * STEPS_PER_TURN, done))
+    lane = Lane(Steps(clock))
+    lane.do(counting("a", 3 * LANE_STEPS, done))
     seen = []
     while clock.due:
         seen.append(len(done))
         clock.turn()
-    assert seen == [STEPS_PER_TURN, 2 * STEPS_PER_TURN, 3 * STEPS_PER_TURN] and done[-1] == "a done"
+    assert seen == [LANE_STEPS, 2 * LANE_STEPS, 3 * LANE_STEPS] and done[-1] == "a done"
 
 
 def test_later_work_waits_for_earlier(clock: Any) -> None:
     done: list[str] = []
-    turns = InTurns(clock)
-    turns.do(counting("a", STEPS_PER_TURN + 1, done))
-    turns.do(counting("b", 1, done))
+    lane = Lane(Steps(clock))
+    lane.do(counting("a", LANE_STEPS + 1, done))
+    lane.do(counting("b", 1, done))
     assert "b0" not in done
     clock.turn()
-    assert done[-4:] == [f"a{STEPS_PER_TURN}", "a done", "b0", "b done"] and not clock.due
+    assert done[-4:] == [f"a{LANE_STEPS}", "a done", "b0", "b done"] and not clock.due
 
 
 def test_unfinished_work_is_dropped_at_the_end(clock: Any) -> None:
     done: list[str] = []
-    turns = InTurns(clock)
-    turns.do(counting("a", STEPS_PER_TURN + 1, done))
-    turns.close()
+    lane = Lane(Steps(clock))
+    lane.do(counting("a", LANE_STEPS + 1, done))
+    lane.close()
     clock.turn()
-    assert len(done) == STEPS_PER_TURN
+    assert len(done) == LANE_STEPS
 
 
 def test_slow_steps_make_short_turns(clock: Any) -> None:
@@ -90,10 +90,10 @@ def test_slow_steps_make_short_turns(clock: Any) -> None:
     def slow() -> Iterator[None]:
         for number in range(6):
             done.append(number)
-            clock.now_ms += MS_PER_TURN / 2
+            clock.now_ms += LANE_MS / 2
             yield
 
-    InTurns(clock).do(slow())
+    Lane(Steps(clock)).do(slow())
     seen = []
     while clock.due:
         seen.append(len(done))
@@ -103,20 +103,20 @@ def test_slow_steps_make_short_turns(clock: Any) -> None:
 
 def test_a_work_may_wait_without_holding_up_the_loop(clock: Any) -> None:
     done: list[str] = []
-    waited_for = Completion()
+    waited_for = Reply[None]()
 
-    def waiting() -> Iterator[Completion | None]:
+    def waiting() -> Iterator[Reply[None] | None]:
         done.append("begun")
         yield waited_for
         done.append("over")
 
-    turns = InTurns(clock)
-    turns.do(waiting())
-    turns.do(counting("b", 1, done))
-    assert done == ["begun"] and not clock.due and not turns.is_idle
-    waited_for.finish()
+    lane = Lane(Steps(clock))
+    lane.do(waiting())
+    lane.do(counting("b", 1, done))
+    assert done == ["begun"] and not clock.due and not lane.is_idle
+    waited_for.resolve(None)
     clock.turn()
-    assert done == ["begun", "over", "b0", "b done"] and turns.is_idle
+    assert done == ["begun", "over", "b0", "b done"] and lane.is_idle
 
 
 def test_a_work_that_fails_does_not_end_the_others(clock: Any) -> None:
@@ -126,11 +126,11 @@ def test_a_work_that_fails_does_not_end_the_others(clock: Any) -> None:
         raise ValueError("a fault")
         yield
 
-    turns = InTurns(clock)
-    turns.do(counting("a", STEPS_PER_TURN, done))
-    turns.do(failing())
-    turns.do(counting("b", 1, done))
+    lane = Lane(Steps(clock))
+    lane.do(counting("a", LANE_STEPS, done))
+    lane.do(failing())
+    lane.do(counting("b", 1, done))
     with pytest.raises(ValueError, match="a fault"):
         clock.turn()
     clock.turn()
-    assert done[-1] == "b done" and turns.is_idle
+    assert done[-1] == "b done" and lane.is_idle

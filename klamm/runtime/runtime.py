@@ -1,0 +1,119 @@
+"""The runtime of one node: its two clocks, its scheduler, and its threads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, TypeVar
+from weakref import WeakSet
+
+from klamm.runtime.io_thread import IoThread, NewIo, ThreadIo, new_thread_io
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Steps
+from klamm.runtime.timers import Timers
+
+if TYPE_CHECKING:
+    from klamm.runtime.clock import Clock, Timer
+
+R = TypeVar("R")
+
+
+class Runtime:
+    """All work that a node has pending, other than for the network, is here. Used on the node's event loop.
+
+    `clock` is real time: slices of long work, sockets, long polls, retries, commit timeouts, and the liveness of nodes.
+    `kafka_clock` is the time in which Kafka's state ages: sessions of members, transactions, share locks, retention,
+    and the timestamps of records. A test can move or stop it while the cluster keeps running.
+    """
+
+    def __init__(self, clock: Clock, kafka_clock: Clock | None = None, new_io: NewIo = new_thread_io) -> None:
+        """`kafka_clock` None: Kafka's time is real time. `new_io` replaces real threads in simulations."""
+        self.clock = clock
+        self._kafka_timers: Timers[_KafkaTimer, Callable[[], None]] = Timers(kafka_clock or clock, _call)
+        self.kafka_clock: Clock = _KafkaClock(kafka_clock or clock, self._kafka_timers)
+        self.steps = Steps(clock)
+        self._new_io = new_io
+        self._all_threads: WeakSet[IoThread] = WeakSet()
+        self._threads: dict[str, IoThread] = {}
+        self._abandoned: set[str] = set()
+        """The threads that `close` does not wait for."""
+        self._is_closed = False
+
+    def in_thread(self, work: Callable[[], R], thread: str, *, may_hang: bool = False) -> Reply[R]:
+        """Run `work` off the event loop. The reply resolves on the loop, unless the node has stopped.
+
+        Each `thread` name is one thread, which runs its work in order: a slow kind of work delays no other kind.
+        `may_hang`: the work waits for another server and touches nothing of the node, so a stop does not wait for it.
+        """
+        reply: Reply[R] = Reply()
+        results: list[R] = []
+
+        def run() -> None:
+            if not self._is_closed:
+                results.append(work())
+
+        def done(error: Exception | None) -> None:
+            if not self._is_closed:
+                reply.resolve(results[0] if error is None else error)
+
+        if self._is_closed:
+            return reply
+        if thread not in self._threads:
+            self._threads[thread] = self.new_io(f"klamm-{thread}", 1)
+        if may_hang:
+            self._abandoned.add(thread)
+        self._threads[thread].submit(run, done)
+        return reply
+
+    def new_io(self, name: str, threads: int) -> IoThread:
+        """Threads for disk work, whose jobs must not be dropped: their owner drains and closes them."""
+        io = self._new_io(name, threads)
+        self._all_threads.add(io)
+        return io
+
+    def idle(self) -> bool:
+        """Whether the node has nothing to do until a request arrives or time passes.
+
+        False while a step is ready, a thread has work or an undelivered result, or a timer in Kafka's time is due.
+        """
+        return self.steps.is_idle and all(io.is_idle for io in self._all_threads) and not self._kafka_timers.has_due()
+
+    def close(self) -> None:
+        """Drop all steps, Kafka's timers and the work of `in_thread`. Waits for work that is running."""
+        self._is_closed = True
+        self.steps.close()
+        self._kafka_timers.close()
+        for name, io in self._threads.items():
+            if name in self._abandoned and isinstance(io, ThreadIo) and not io.is_idle:
+                io.abandon()
+            else:
+                io.close()
+
+
+class _KafkaClock:
+    """The time of `source`, with timers in a queue that the runtime can inspect."""
+
+    def __init__(self, source: Clock, timers: Timers[_KafkaTimer, Callable[[], None]]) -> None:
+        self.time_ms, self.monotonic_ms = source.time_ms, source.monotonic_ms
+        self._timers = timers
+
+    def call_soon(self, callback: Callable[[], None]) -> Timer:
+        return self.call_later(0, callback)
+
+    def call_later(self, delay_ms: float, callback: Callable[[], None]) -> Timer:
+        timer = _KafkaTimer(self._timers)
+        self._timers.set(timer, delay_ms, callback)
+        return timer
+
+
+class _KafkaTimer:
+    __slots__ = ("_timers",)
+
+    def __init__(self, timers: Timers[_KafkaTimer, Callable[[], None]]) -> None:
+        self._timers = timers
+
+    def cancel(self) -> None:
+        self._timers.cancel(self)
+
+
+def _call(_: _KafkaTimer, callback: Callable[[], None]) -> None:
+    callback()
