@@ -37,7 +37,7 @@ run: $(VENV)/.installed ## a broker on 127.0.0.1:9092 with its data in ./data
 	$(BIN)/klamm start --data-dir data --port 9092
 
 test: $(STAMP) ## the tests that need only Python
-	$(BIN)/python -m pytest -n 3
+	$(BIN)/python -m tests
 
 check: lint types contracts test ## all checks that need only Python
 

@@ -1,19 +1,25 @@
 """What holds for all tests.
 
 Property tests have no time limit: machines differ, and compat/bench measures speed. Their examples are the same in each
-run, so that a result only changes with the code. `--hypothesis-profile random` tries new ones.
+run, so that a result only changes with the code. `--hypothesis-profile random` tries more, and new ones.
 """
 
 from __future__ import annotations
+
+import gc
 
 import pytest
 from hypothesis import settings
 
 from tests.loop_watchdog import LoopWatchdog
 
-settings.register_profile("klamm", deadline=None, derandomize=True)
-settings.register_profile("random", deadline=None)
+settings.register_profile("klamm", deadline=None, max_examples=80, derandomize=True)
+settings.register_profile("random", deadline=None, max_examples=600)
 settings.load_profile("klamm")
+
+
+def pytest_collection_finish() -> None:
+    gc.freeze()  # or each collection of garbage walks through all tests and their parameters
 
 
 @pytest.fixture

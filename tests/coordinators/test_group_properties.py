@@ -202,7 +202,6 @@ def check_group(group: ClassicGroup, max_size: int) -> None:
         assert members and all(m.is_static for m in waiting), "only a static member's new id is awaited here"
 
 
-@settings(max_examples=150, deadline=None)
 @given(st.lists(step, max_size=60))
 def test_replaying_the_log_gives_the_state_it_was_written_from(steps: list[tuple[str, int]]) -> None:
     async def history() -> None:

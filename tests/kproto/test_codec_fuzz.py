@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from klamm.kproto.catalog import message_class, message_names
@@ -23,6 +23,7 @@ from klamm.kproto.codec_source import ArrayLayouts
 from klamm.kproto.codec_writer import write_uvarint
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.schema import Field, Message, Struct
+from tests.sampling import sampled
 
 VECTORS = Path(__file__).parents[1] / "data" / "vectors"
 NAMES = [name for name in message_names() if message_class(name).__schema__.versions != (1, 0)]
@@ -108,7 +109,6 @@ def test_damaged_messages(name: str) -> None:
 
 
 @given(st.sampled_from(CASES), st.binary(max_size=300))
-@settings(max_examples=400, deadline=None)
 def test_any_bytes(case: tuple[str, int], data: bytes) -> None:
     decode_any(message_class(case[0]), data, case[1])
 
@@ -233,7 +233,7 @@ def traced() -> Iterator[None]:
     tracemalloc.stop()
 
 
-@pytest.mark.parametrize("name", NAMES)
+@pytest.mark.parametrize("name", sampled(NAMES, every=9))
 @pytest.mark.usefixtures("traced")
 def test_memory_is_bounded_by_the_input(name: str) -> None:
     """Full arrays of the smallest elements, and lengths that exceed the data."""

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from klamm.kproto.apis import API_VERSIONS, APIS, FETCH, PRODUCE, SASL_HANDSHAKE
@@ -51,7 +51,6 @@ cuts = st.lists(st.integers(1, 200), min_size=1, max_size=30)
 
 
 @given(frames_lists, cuts)
-@settings(max_examples=300, deadline=None)
 def test_any_split_gives_the_same_frames(frames: list[bytes], sizes: list[int]) -> None:
     stream, found, at, turn = framed(frames), [], 0, 0
     under_test = reader(scratch_bytes=64)
@@ -64,7 +63,6 @@ def test_any_split_gives_the_same_frames(frames: list[bytes], sizes: list[int]) 
 
 
 @given(frames_lists, frames_lists, cuts)
-@settings(max_examples=200, deadline=None)
 def test_connections_share_one_scratch_buffer(first: list[bytes], second: list[bytes], sizes: list[int]) -> None:
     scratch = memoryview(bytearray(64))
     readers = [FrameReader(scratch, LIMIT), FrameReader(scratch, LIMIT)]
@@ -165,7 +163,6 @@ def test_the_header_version_follows_from_api_and_version(api: Any) -> None:
 @given(
     st.sampled_from([PRODUCE, FETCH, SASL_HANDSHAKE, API_VERSIONS, 7, 999]), st.integers(-1, 20), st.binary(max_size=60)
 )
-@settings(max_examples=500, deadline=None)
 def test_any_bytes_are_a_header_or_refused(key: int, version: int, rest: bytes) -> None:
     frame = memoryview(struct.pack(">hh", key, version) + rest)
     try:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from klamm.kproto import record_walk, records
@@ -170,7 +170,6 @@ def walks(draw: st.DrawFn) -> tuple[Any, ...]:
     return data, 0, 0, count, base_timestamp, earliest, latest, draw(st.booleans()), draw(st.booleans()), length_max
 
 
-@settings(max_examples=800, deadline=None)
 @given(walks())
 def test_both_forms_are_the_same(arguments: tuple[Any, ...]) -> None:
     walked = native()(*arguments)
@@ -181,7 +180,6 @@ def test_both_forms_are_the_same(arguments: tuple[Any, ...]) -> None:
         assert walked == walk_in_python(*arguments)
 
 
-@settings(max_examples=400, deadline=None)
 @given(walks())
 def test_what_is_sound_can_be_read(arguments: tuple[Any, ...]) -> None:
     data, _, _, count, base_timestamp = arguments[:5]

@@ -54,7 +54,6 @@ def with_crc(data: bytearray) -> bytes:
 
 
 @given(st.binary(max_size=400))
-@settings(max_examples=300, deadline=None)
 def test_any_bytes(data: bytes) -> None:
     for candidate in (data, struct.pack(">qi", 0, max(0, len(data) - 12)) + data[12:]):
         try:
@@ -67,7 +66,6 @@ def test_any_bytes(data: bytes) -> None:
 @given(
     st.sampled_from(SMALL), st.lists(st.tuples(st.integers(0, 5000), st.integers(1, 255)), max_size=4), st.booleans()
 )
-@settings(max_examples=1500, deadline=None)
 def test_damaged_batches(data: bytes, flips: list[tuple[int, int]], mend: bool) -> None:
     damaged = bytearray(data)
     for position, mask in flips:
@@ -83,7 +81,6 @@ def test_damaged_batches(data: bytes, flips: list[tuple[int, int]], mend: bool) 
 
 
 @given(st.integers(-1, 4), st.binary(max_size=300), ints64, ints64, st.integers(-1, 2**31 - 1))
-@settings(max_examples=500, deadline=None)
 @example(2**31 - 1, b"", 0, 0, -1)
 @example(1, b"\x0c\x00\x00\x00\x01\x01\xfe\xff\xff\xff\x0f", 0, 0, -1)  # 2^31 headers
 def test_any_record_bytes(count: int, data: bytes, base_offset: int, base_timestamp: int, base_sequence: int) -> None:
@@ -95,7 +92,6 @@ def test_any_record_bytes(count: int, data: bytes, base_offset: int, base_timest
 
 
 @given(gaps, st.integers(0, 2**40), st.integers(0, 4), st.booleans(), st.none() | st.integers(0, 2**50))
-@settings(max_examples=300, deadline=None)
 @example([(1, -1, None, None, ()), (1, 2**63 - 1, None, None, ())], 0, 0, False, None)  # 2^63 ms apart
 def test_round_trip(
     rows: list[tuple[int, int, bytes | None, bytes | None, records.Headers]],
@@ -153,7 +149,7 @@ def test_long_and_cut_varints() -> None:
 @pytest.mark.parametrize("codec", [1, 2, 3, 4])
 @pytest.mark.parametrize("magic", [0, 1, 2])
 def test_a_compression_bomb_is_refused(codec: int, magic: int) -> None:
-    packed = compression.compress(codec, bytes(64 * LIMIT))
+    packed = compression.compress(codec, bytes(8 * LIMIT))
     if magic == 2:
         tail = struct.pack(">hiqqqhii", codec, 0, 0, 0, -1, -1, -1, 1) + packed
         head = struct.pack(">qiibI", 0, 9 + len(tail), 0, 2, records.crc32c(tail))

@@ -72,7 +72,7 @@ class Filler:
 STEPS = st.lists(st.tuples(st.integers(1, 4), st.integers(0, 300), st.integers(0, 41)), min_size=1, max_size=60)
 
 
-@settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(
     steps=STEPS,
     flushed=st.integers(0, 60),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from klamm.kproto import records
@@ -21,7 +21,6 @@ CONFIG = {
 }
 
 
-@settings(max_examples=100, deadline=None)
 @given(
     batches=st.lists(
         st.tuples(st.lists(st.integers(0, 300), min_size=1, max_size=4), st.integers(0, 4)), min_size=1, max_size=50

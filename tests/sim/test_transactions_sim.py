@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.sampling import sampled
 from tests.sim import groups, registrations, shares, transactions
 from tests.sim.sim_history import Violation
 from tests.sim.transactions_plants import PLANTS, planted
@@ -61,12 +62,10 @@ def failing(program: str, seeds: Iterable[int]) -> str:
     return ""
 
 
-@pytest.mark.parametrize(
-    ("program", "count"), [("transactions", 2), ("groups", 2), ("shares", 2), ("registrations", 2)]
-)
-def test_seeds(program: str, count: int) -> None:
-    first = int(os.environ.get("KLAMM_SIM_SEED", "1000"))
-    assert failing(program, range(first, first + count)) == ""
+@pytest.mark.parametrize("program", WORLDS)
+@pytest.mark.parametrize("number", sampled(range(2), every=2))
+def test_seeds(program: str, number: int) -> None:
+    assert failing(program, [int(os.environ.get("KLAMM_SIM_SEED", "1000")) + number]) == ""
 
 
 @pytest.mark.parametrize(("program", "seed"), [(name, seed) for name in ("groups", "shares") for seed in KEPT[name]])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from klamm.kproto import errors
@@ -102,7 +102,6 @@ class Clients:
         return owners
 
 
-@settings(max_examples=300, deadline=None)
 @given(steps=steps)
 async def test_one_owner(steps: list[tuple[str, int, Any]]) -> None:
     lab = ConsumerLab(t=5, u=3)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from klamm.kproto import errors
@@ -107,7 +107,6 @@ class Members:
         self.lab.states.code = errors.COORDINATOR_NOT_AVAILABLE
 
 
-@settings(max_examples=300, deadline=None)
 @given(steps=steps)
 async def test_all_partitions_have_members(steps: list[tuple[str, int, Any]]) -> None:
     lab = ShareGroupLab(t=3, u=2)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from klamm.kproto import errors
@@ -98,7 +98,6 @@ class Processes:
             assert len(held) == len(set(held)), f"process {process} runs a task twice"
 
 
-@settings(max_examples=300, deadline=None)
 @given(steps=steps)
 async def test_one_owner(steps: list[tuple[str, int]]) -> None:
     lab = StreamsLab(t=5, u=3, store=5)

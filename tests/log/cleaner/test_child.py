@@ -184,9 +184,9 @@ def _is_waiting_within_a_pass(pid: int) -> bool:
 
 def test_the_child_exits_with_its_parent(tmp_path: Path) -> None:
     """A killed node leaves no process that writes into its directory, or waits to do so."""
-    plan = _plan(
-        tmp_path / "slow", _batches(400_000)
-    )  # several times what is cleaned before the first check of the limit
+    # Several times what is cleaned before the first check of the limit.
+    batches = [build_batch([Record(n, 1000, b"k", b"v" * 10_000)], base_offset=n) for n in range(7000)]
+    plan = _plan(tmp_path / "slow", batches)
     code = f"""
 import subprocess
 from klamm.log.cleaner.child import CleanerChild

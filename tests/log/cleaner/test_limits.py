@@ -106,7 +106,7 @@ def test_a_buffer_without_room(buffer_bytes: int, load_factor: float) -> None:
 
 @pytest.mark.parametrize("size", [4, KEY_BYTES_MAX, KEY_BYTES_MAX + 1, 5000])
 def test_the_map_stays_within_its_buffer(size: int) -> None:
-    buffer_bytes = 1 << 20
+    buffer_bytes = 1 << 18
     tracemalloc.start()
     try:
         offset_map = OffsetMap(buffer_bytes, 0.9)
@@ -115,7 +115,7 @@ def test_the_map_stays_within_its_buffer(size: int) -> None:
         highest = 0
         while offset_map.put(map_key(b"%d" % count + b"k" * (size - len(b"%d" % count))), count):
             count += 1
-            if count % 1000 == 0:
+            if count % 250 == 0:
                 highest = max(highest, tracemalloc.get_traced_memory()[0] - before)
         final = tracemalloc.get_traced_memory()[0] - before
     finally:

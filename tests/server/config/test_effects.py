@@ -48,9 +48,10 @@ def test_every_setting_has_one_row(kind: Kind) -> None:
 def sources(path: str) -> dict[str, str]:
     """The tests of a file by name; "" is the shared code."""
     text = (TESTS / path).read_text()
+    lines = text.splitlines(keepends=True)
     found: dict[str, str] = {"": ""}
     for node in _functions(ast.parse(text)):
-        segment = ast.get_source_segment(text, node) or ""
+        segment = "".join(lines[node.lineno - 1 : node.end_lineno])
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and node.name.startswith("test_"):
             found[node.name] = segment + "".join(ast.unparse(each) for each in node.decorator_list)
         else:

@@ -51,9 +51,10 @@ async def test_a_client_over_its_quota_waits(key: str, rate: float) -> None:
         entity = [Entry.EntityData(entity_type="client-id", entity_name="test")]
         ops = [Entry.OpData(key=key, value=rate, remove=False)]
         await node.ask(AlterClientQuotasRequest(entries=[Entry(entity=entity, ops=ops)], validate_only=False))
-        throttled = [(await use(node, key)).throttle_time_ms for _ in range(3)]
-        assert max(throttled) > 0
-        assert max(throttled) < 10_000, "the windows are those of the settings"
+        for _ in range(3):
+            if throttle_ms := (await use(node, key)).throttle_time_ms:
+                break
+        assert 0 < throttle_ms < 10_000, "the windows are those of the settings"
 
 
 async def test_a_fetch_over_the_quota_has_its_records() -> None:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from compat.harness.waiting import eventually
 from klamm.cli.main import main
 from klamm.client.sasl_login import SaslLogin
 from klamm.kproto.errors import KafkaError
@@ -128,9 +129,11 @@ async def test_the_log_says_why_a_node_is_refused(tmp_path: Path, caplog: pytest
                 "listener.name.controller.plain.sasl.jaas.config": users % ("node", password),
             }
             config = BrokerConfig.load(overrides={**shared, **own, **trust})
-            with pytest.raises(TimeoutError):
-                async with asyncio.timeout(2):
-                    await Node(config, disk=MemoryDisk()).start()
+            start = asyncio.ensure_future(Node(config, disk=MemoryDisk()).start())
+            await eventually(lambda: any(record.levelname == "WARNING" for record in caplog.records))
+            start.cancel()
+            with pytest.raises(asyncio.CancelledError):
+                await start
             warnings = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
             assert [reason in warning for warning in warnings] == [True], warnings
     finally:

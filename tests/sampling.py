@@ -1,0 +1,8 @@
+"""Splits the cases of a long test between `make test` and `make soak`."""
+
+import pytest
+
+
+def sampled(cases, every):
+    """Parameters of which `make test` runs each `every`-th. The others have the mark `soak`."""
+    return [pytest.param(case, marks=[pytest.mark.soak] if at % every else []) for at, case in enumerate(cases)]
