@@ -177,6 +177,7 @@ class World:
                 self.ledgers[topic].flushed(log.log_end_offset)
 
     def _start(self) -> None:
+        self.clock = FakeClock(self.clock.now_ms)  # the timers of the last life have ended with its process
         self.writer = ShuffledIo(self.rng) if self.is_deferred else InlineIo()
         self.flusher = ShuffledIo(self.rng) if self.is_deferred else InlineIo()
         self.dirs = LogDirs(
