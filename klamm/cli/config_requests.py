@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from klamm.cli.cluster_client import ClusterClient
+from klamm.cli.connecting import ClusterClient
 from klamm.client.wire_client import WireClient
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError

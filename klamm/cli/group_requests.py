@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from klamm.cli.cluster_client import PAUSE_S, ClusterClient
+from klamm.cli.connecting import PAUSE_S, ClusterClient
 from klamm.cli.record_requests import TopicPartition
 from klamm.kproto import errors
 from klamm.kproto.apis import CONSUMER_GROUP_DESCRIBE

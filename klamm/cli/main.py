@@ -17,7 +17,7 @@ COMMANDS: Final = {
     "start": ("start", "run a broker or a cluster"),
     "format": ("format", "format the data directories of a node"),
     "ready": ("ready", "wait until a broker accepts requests"),
-    "topics": ("topics", "list, create, describe and delete topics"),
+    "topics": ("commands.topics", "list, create, describe and delete topics"),
     "cluster": ("cluster", "show the state of a running cluster, or restart its nodes"),
     "log": ("log", "show, check and repair the files of a data directory"),
     "compat": ("compat", "compare a server with real Kafka, and print a score card"),

@@ -8,7 +8,7 @@ import time
 from typing import TYPE_CHECKING
 
 from klamm.cli.client_access import OPEN
-from klamm.cli.cluster_client import (
+from klamm.cli.connecting import (
     PAUSE_S,
     ClusterClient,
     Unreachable,

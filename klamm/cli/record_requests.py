@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
-from klamm.cli.cluster_client import PAUSE_S, ClusterClient
+from klamm.cli.connecting import PAUSE_S, ClusterClient
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse

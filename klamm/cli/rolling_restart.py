@@ -14,8 +14,8 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from klamm.cli.client_access import OPEN, Access
-from klamm.cli.cluster_client import Unreachable
-from klamm.cli.cluster_facts import CONTROLLER, describe_cluster
+from klamm.cli.connecting import Unreachable
+from klamm.client.cluster import CONTROLLER, describe_cluster
 
 if TYPE_CHECKING:
     from klamm.cli.node_process import NodeProcess

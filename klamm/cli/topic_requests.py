@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from klamm.cli.cluster_client import PAUSE_S, ClusterClient
+from klamm.cli.connecting import PAUSE_S, ClusterClient
 from klamm.kproto import errors
 from klamm.kproto.apis import DESCRIBE_TOPIC_PARTITIONS
 from klamm.kproto.errors import KafkaError

@@ -11,10 +11,10 @@ from typing import Any, cast
 import pytest
 from rich.console import Console
 
-from klamm.cli.cluster_client import parse_bootstrap
-from klamm.cli.cluster_facts import ClusterState, describe_over
-from klamm.cli.cluster_status import show
+from klamm.cli.cluster.status import show
+from klamm.cli.connecting import parse_bootstrap
 from klamm.client.channel import Channel
+from klamm.client.cluster import ClusterState, describe_over
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse

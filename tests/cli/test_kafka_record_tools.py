@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from compat.harness.waiting import wait_until
-from klamm.cli.group_member import assign_ranges
+from klamm.client.consumer import assign_ranges
 from klamm.kproto.murmur2 import murmur2
 from klamm.testing import Cluster
 

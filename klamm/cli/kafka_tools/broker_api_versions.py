@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Mapping, Sequence
 
-from klamm.cli.cluster_client import failure_text
+from klamm.cli.connecting import failure_text
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect
 from klamm.kproto.apis import APIS, BROKER
 from klamm.kproto.errors import KafkaError, ProtocolError

@@ -8,7 +8,6 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
-from klamm.cli.cluster_client import ClusterClient, failure_text
 from klamm.cli.config_requests import (
     BROKER,
     BROKER_DEFAULT_SOURCE,
@@ -19,6 +18,7 @@ from klamm.cli.config_requests import (
     alter_settings,
     describe_settings,
 )
+from klamm.cli.connecting import ClusterClient, failure_text
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect
 from klamm.kproto.errors import KafkaError, ProtocolError
 

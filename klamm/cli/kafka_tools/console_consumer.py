@@ -10,8 +10,7 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
-from klamm.cli.cluster_client import PAUSE_S, ClusterClient, failure_text
-from klamm.cli.group_member import GroupMember
+from klamm.cli.connecting import PAUSE_S, ClusterClient, failure_text
 from klamm.cli.group_requests import committed_offsets
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect, properties
 from klamm.cli.kafka_tools.record_text import RecordText
@@ -25,6 +24,7 @@ from klamm.cli.record_requests import (
     find_leaders,
     find_offsets,
 )
+from klamm.client.consumer import GroupMember
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.records import CONTROL_ABORT, batches, control_type, iter_records

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from klamm.cli.cluster_client import PAUSE_S, ClusterClient, failure_text
+from klamm.cli.connecting import PAUSE_S, ClusterClient, failure_text
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect, properties
 from klamm.cli.record_requests import MOVED, TopicPartition, find_leaders, produce
 from klamm.kproto.compression import UnknownCompression, codec_id

@@ -7,7 +7,7 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
-from klamm.cli.cluster_client import ClusterClient, failure_text
+from klamm.cli.connecting import ClusterClient, failure_text
 from klamm.cli.group_requests import Group, committed_offsets, delete_groups, describe_group, list_groups
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect
 from klamm.cli.record_requests import LATEST, TopicPartition, find_leaders, find_offsets

@@ -9,7 +9,7 @@ import sys
 import time
 from collections.abc import Sequence
 
-from klamm.cli.cluster_client import PAUSE_S, Unreachable, parse_bootstrap
+from klamm.cli.connecting import PAUSE_S, Unreachable, parse_bootstrap
 from klamm.cli.kafka_tools.options import ToolError, client_access
 
 _DEFAULT_BROKER = "localhost:9092"

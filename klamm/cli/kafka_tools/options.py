@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from klamm.cli.client_access import access_from, read_settings
-from klamm.cli.cluster_client import PAUSE_S, ClusterClient, Refused, Unreachable, parse_bootstrap
+from klamm.cli.connecting import PAUSE_S, ClusterClient, Refused, Unreachable, parse_bootstrap
 from klamm.kproto.release import KAFKA_VERSION
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 
-from klamm.cli.cluster_client import ClusterClient, failure_text
+from klamm.cli.connecting import ClusterClient, failure_text
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, InvalidArgument, ToolError, ToolParser, connect
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError

@@ -8,13 +8,13 @@ import json
 import sys
 from typing import TYPE_CHECKING, Final
 
-from klamm.cli.cluster_client import Unreachable, access_of, add_server_argument, parse_bootstrap, seconds
+from klamm.cli.connecting import Unreachable, access_of, add_server_argument, parse_bootstrap, seconds
 
 if TYPE_CHECKING:
     from rich.console import Console
     from rich.table import Table
 
-    from klamm.cli.cluster_facts import ClusterState, NodeState, PartitionState, QuorumReplica
+    from klamm.client.cluster import ClusterState, NodeState, PartitionState, QuorumReplica
 
 ROWS_MAX: Final = 30
 _EPILOG = """\
@@ -37,7 +37,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from klamm.cli.cluster_facts import describe_cluster
+    from klamm.client.cluster import describe_cluster
 
     try:
         servers, access = parse_bootstrap(args.bootstrap_server), access_of(args)

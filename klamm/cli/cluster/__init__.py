@@ -19,8 +19,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         sub = commands.add_parser(
             name, help=line, description=line[0].upper() + line[1:] + ".", formatter_class=argparse.RawTextHelpFormatter
         )
-        importlib.import_module(f"klamm.cli.cluster_{name}").add_arguments(sub)
+        importlib.import_module(f"klamm.cli.cluster.{name}").add_arguments(sub)
 
 
 def run(args: argparse.Namespace) -> int:
-    return int(importlib.import_module(f"klamm.cli.cluster_{args.cluster_command}").run(args))
+    return int(importlib.import_module(f"klamm.cli.cluster.{args.cluster_command}").run(args))

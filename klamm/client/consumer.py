@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from klamm.cli.cluster_client import PAUSE_S, ClusterClient
+from klamm.cli.connecting import PAUSE_S, ClusterClient
 from klamm.cli.group_requests import CONSUMER, assigned_partitions, find_coordinator
 from klamm.cli.record_requests import TopicPartition
 from klamm.client.wire_client import WireClient

@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from klamm.cli.client_access import OPEN
-from klamm.cli.cluster_client import Unreachable
+from klamm.cli.connecting import Unreachable
 from klamm.client.channel import Channel, Channels
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError

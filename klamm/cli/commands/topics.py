@@ -7,7 +7,7 @@ import json
 import sys
 from typing import TYPE_CHECKING
 
-from klamm.cli.cluster_client import (
+from klamm.cli.connecting import (
     ClusterClient,
     Unreachable,
     access_of,
