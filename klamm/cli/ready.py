@@ -3,26 +3,13 @@
 from __future__ import annotations
 
 import argparse
-import sys
 import time
-from typing import TYPE_CHECKING
 
-from klamm.cli.client_access import OPEN
-from klamm.cli.connecting import (
-    PAUSE_S,
-    ClusterClient,
-    Unreachable,
-    access_of,
-    add_server_argument,
-    failure_text,
-    parse_bootstrap,
-    seconds,
-)
+from klamm.cli.client_access import OPEN, Access
+from klamm.cli.connecting import PAUSE_S, access_of, add_server_argument, open_client, parse_bootstrap, report, seconds
+from klamm.client.blocking import Unreachable, failure_text
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.server.config.addresses import Address, address_text
-
-if TYPE_CHECKING:
-    from klamm.cli.client_access import Access
+from klamm.server.config.addresses import Address
 
 _TRY_S = 5.0
 """A connection that gets no response for so long is given up: a proxy can accept it long before the broker starts."""
@@ -50,34 +37,30 @@ def run(args: argparse.Namespace) -> int:
     try:
         servers, access = parse_bootstrap(args.bootstrap_server), access_of(args)
     except (OSError, ValueError) as error:
-        print(f"klamm: {error}", file=sys.stderr)
-        return 2
+        return report(error, 2)
     try:
         server = await_brokers(servers, args.brokers, args.timeout, access)
     except Unreachable as error:
-        print(f"klamm: not ready after {args.timeout:g} s: {error}", file=sys.stderr)
-        return 1
-    print(f"{address_text(*server)} is ready")
+        return report(f"not ready after {args.timeout:g} s: {error}")
+    print(f"{server} is ready")
     return 0
 
 
-def await_brokers(servers: list[Address], brokers: int, timeout_s: float, access: Access = OPEN) -> Address:
+def await_brokers(servers: list[Address], brokers: int, timeout_s: float, access: Access = OPEN) -> str:
     """Wait until a broker responds and knows of so many brokers. Returns its address.
 
-    Raises Unreachable with the reason of the last try. There is at least one.
+    Raises Unreachable with the reason of the last attempt. There is at least one.
     """
     deadline = time.monotonic() + timeout_s
     while True:
         left_s = deadline - time.monotonic()
         try:
-            with ClusterClient(servers, timeout_s=min(max(left_s, 1.0), _TRY_S), access=access) as client:
-                found = len(client.metadata([]).brokers)
-                if found >= brokers:
+            with open_client(servers, access, min(max(left_s, 1.0), _TRY_S)) as client:
+                count = len(client.metadata().brokers)
+                if count >= brokers:
                     return client.server
-                reason = f"{address_text(*client.server)} knows of {found} of {brokers} brokers"
-        except Unreachable as error:
-            reason = str(error)
-        except (OSError, ProtocolError, KafkaError) as error:
+                reason = f"{client.server} knows of {count} of {brokers} brokers"
+        except (ProtocolError, KafkaError) as error:
             reason = failure_text(error)
         if time.monotonic() + PAUSE_S >= deadline:
             raise Unreachable(reason)

@@ -14,8 +14,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from klamm.cli.client_access import OPEN, Access
-from klamm.cli.connecting import Unreachable
-from klamm.client.cluster import CONTROLLER, describe_cluster
+from klamm.kproto.errors import KafkaError, ProtocolError
 
 if TYPE_CHECKING:
     from klamm.cli.node_process import NodeProcess
@@ -25,7 +24,7 @@ RECOVERY_TIMEOUT_S: Final = 600.0
 """How long replicas can take to catch up after a restart."""
 _POLL_S: Final = 0.02
 _CHECK_S: Final = 0.25
-_RESPONSE_TIMEOUT_MS: Final = 10_000.0
+_RESPONSE_TIMEOUT_S: Final = 10.0
 
 
 class Health(NamedTuple):
@@ -44,11 +43,19 @@ HealthCheck = Callable[[], Awaitable[Health]]
 
 async def check_health(brokers: Sequence[Address], access: Access = OPEN) -> Health:
     """Ask every broker: one may not know yet what another knows."""
+    return await asyncio.to_thread(_check_health, brokers, access)
+
+
+def _check_health(brokers: Sequence[Address], access: Access) -> Health:
+    from klamm.cli.connecting import open_client  # not needed for the start
+    from klamm.client.cluster import describe_cluster
+
     health = Health("", -1, {})
     for address in brokers:
         try:
-            state = await describe_cluster([address], _RESPONSE_TIMEOUT_MS, access)
-        except Unreachable as error:
+            with open_client([address], access, _RESPONSE_TIMEOUT_S, "klamm-cluster") as client:
+                state = client.run(describe_cluster())
+        except (KafkaError, ProtocolError) as error:
             return Health(str(error), -1, {})
         quorum = state.quorum
         fetched = {voter.node_id: voter.fetched_ms_ago or 0 for voter in quorum.voters}
@@ -121,7 +128,7 @@ class RollingRestart:
         # Brokers before dedicated controllers, as when the cluster stops.
         self._left = sorted(
             self._nodes,
-            key=lambda node: (node.node_id == health.controller_id, node.node.node.roles == (CONTROLLER,)),
+            key=lambda node: (node.node_id == health.controller_id, node.node.node.roles == ("controller",)),
         )
         while self._left:
             node = self._current = self._left.pop(0)

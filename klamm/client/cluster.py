@@ -1,39 +1,24 @@
-"""The state of a cluster, from Kafka's own requests.
+"""The state of a cluster: its nodes, its quorum, and the health of its partitions.
 
 Works with any Kafka 4 broker; a broker that is not the active controller forwards DescribeQuorum to it.
 """
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
 from dataclasses import asdict, dataclass, field
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final
 
-from klamm.cli.client_access import OPEN
-from klamm.cli.connecting import Unreachable
-from klamm.client.channel import Channel, Channels
+from klamm.client.operation import ANY_BROKER, Operation, Send, check
+from klamm.client.topics import list_with_eligible
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
-from klamm.kproto.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse, ReplicaState
-from klamm.kproto.messages.describe_topic_partitions import (
-    DescribeTopicPartitionsRequest,
-    DescribeTopicPartitionsResponse,
-)
+from klamm.kproto.messages.describe_quorum import DescribeQuorumRequest, ReplicaState
 from klamm.kproto.uuids import uuid_text
-from klamm.runtime.clock import SystemClock
-from klamm.runtime.network import TcpNetwork, TlsClientNetwork
-from klamm.server.config.addresses import Address
-
-if TYPE_CHECKING:
-    from klamm.cli.client_access import Access
 
 SILENT_MS: Final = 10_000
 """A voter that has not fetched for longer is down: voters fetch twice a second."""
 _METADATA_TOPIC: Final = "__cluster_metadata"
-_PAGE: Final = 2000
 BROKER, CONTROLLER = "broker", "controller"
 
 
@@ -165,55 +150,35 @@ class ClusterState:
         }
 
 
-async def describe_cluster(servers: Sequence[Address], timeout_ms: float, access: Access = OPEN) -> ClusterState:
-    """The state of the cluster, from the first of `servers` that responds. Raises Unreachable."""
-    failures = []
-    for host, port in servers:
-        try:
-            async with _channel(host, port, timeout_ms, access) as channel:
-                return await describe_over(channel)
-        except KafkaError as error:
-            message = error.message or errors.info(error.code).name
-            failures.append(message if f"{host}:{port}" in message else f"{host}:{port}: {message}")
-    raise Unreachable("; ".join(failures))
-
-
-@asynccontextmanager
-async def _channel(host: str, port: int, timeout_ms: float, access: Access) -> AsyncIterator[Channel]:
-    network = TcpNetwork() if access.tls is None else TlsClientNetwork(access.tls)
-    channels = Channels(network, SystemClock(asyncio.get_running_loop()), access.login)
-    channel = Channel(channels, host, port, client_id="klamm-cluster", request_timeout_ms=timeout_ms)
+def describe_cluster() -> Operation[ClusterState]:
+    """The state of the cluster, as one broker sees it."""
+    request = DescribeClusterRequest(include_cluster_authorized_operations=False, include_fenced_brokers=True)
     try:
-        yield channel
-    finally:
-        channel.close()
-
-
-async def describe_over(channel: Channel) -> ClusterState:
-    """The state of the cluster, from the broker of a channel. Raises KafkaError."""
-    request = DescribeClusterRequest(include_cluster_authorized_operations=False)
-    try:
-        request.include_fenced_brokers = True
-        response = await channel.send(request).future()
+        cluster = yield Send(ANY_BROKER, request)
     except KafkaError as error:
         if error.code != errors.UNSUPPORTED_VERSION:
             raise
         request.include_fenced_brokers = False  # before Kafka 4.0 (KIP-1073)
-        response = await channel.send(request).future()
-    cluster = cast(DescribeClusterResponse, response)
-    _check(cluster.error_code, cluster.error_message)
-    quorum = await _describe_quorum(channel)
-    partitions, internal = await _describe_partitions(channel)
+        cluster = yield Send(ANY_BROKER, request)
+    check(cluster)
+    quorum = yield from _describe_quorum()
+    topics = yield from list_with_eligible()
+    partitions = [
+        PartitionState(topic.name, p.index, p.leader_id, p.leader_epoch, p.replicas, p.isr, p.eligible or [])
+        for topic in topics
+        for p in topic.partitions
+    ]
+    internal = {topic.name for topic in topics if topic.is_internal}
     return ClusterState(cluster.cluster_id, _nodes(cluster, quorum, partitions), quorum, internal, partitions)
 
 
-async def _describe_quorum(channel: Channel) -> Quorum:
+def _describe_quorum() -> Operation[Quorum]:
     topic = DescribeQuorumRequest.TopicData
     row = topic(topic_name=_METADATA_TOPIC, partitions=[topic.PartitionData(partition_index=0)])
-    response = cast(DescribeQuorumResponse, await channel.send(DescribeQuorumRequest(topics=[row])).future())
-    _check(response.error_code, response.error_message)
+    response = yield Send(ANY_BROKER, DescribeQuorumRequest(topics=[row]))
+    check(response)
     partition = response.topics[0].partitions[0]
-    _check(partition.error_code, partition.error_message)
+    check(partition)
     leader = next((row for row in partition.current_voters if row.replica_id == partition.leader_id), None)
     return Quorum(
         partition.leader_id,
@@ -247,31 +212,6 @@ def _quorum_replica(row: ReplicaState, leader: ReplicaState | None) -> QuorumRep
     )
 
 
-async def _describe_partitions(channel: Channel) -> tuple[list[PartitionState], set[str]]:
-    partitions: list[PartitionState] = []
-    internal: set[str] = set()
-    request = DescribeTopicPartitionsRequest(topics=[], response_partition_limit=_PAGE)
-    while True:
-        response = cast(DescribeTopicPartitionsResponse, await channel.send(request).future())
-        for topic in response.topics:
-            name = topic.name or uuid_text(topic.topic_id)
-            if topic.is_internal:
-                internal.add(name)
-            partitions += [
-                PartitionState(
-                    name, p.partition_index, p.leader_id, p.leader_epoch,
-                    list(p.replica_nodes), list(p.isr_nodes), list(p.eligible_leader_replicas or ()),
-                )
-                for p in topic.partitions
-            ]  # fmt: skip
-        cursor = response.next_cursor
-        if cursor is None:
-            return partitions, internal
-        request.cursor = DescribeTopicPartitionsRequest.Cursor(
-            topic_name=cursor.topic_name, partition_index=cursor.partition_index
-        )
-
-
 def _nodes(cluster: DescribeClusterResponse, quorum: Quorum, partitions: list[PartitionState]) -> list[NodeState]:
     nodes = {
         row.broker_id: NodeState(row.broker_id, f"{row.host}:{row.port}", [BROKER], row.rack, row.is_fenced)
@@ -294,8 +234,3 @@ def _nodes(cluster: DescribeClusterResponse, quorum: Quorum, partitions: list[Pa
             holder.leaders += node_id == partition.leader_id
             holder.out_of_sync += node_id not in partition.isr
     return [nodes[node_id] for node_id in sorted(nodes)]
-
-
-def _check(code: int, message: str | None) -> None:
-    if code:
-        raise KafkaError(code, message or errors.info(code).message)

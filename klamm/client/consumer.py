@@ -1,172 +1,197 @@
-"""A member of a classic consumer group, for `kafka-console-consumer --group`.
+"""Reads topics alone, or as a member of a classic group.
 
-It shares the topics with other consumers that support the range assignor, as all common clients do.
+A member shares the topics with other consumers that support the range assignor, as all common clients do.
 """
 
 from __future__ import annotations
 
 import struct
-import time
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Final
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, Final
 
-from klamm.cli.connecting import PAUSE_S, ClusterClient
-from klamm.cli.group_requests import CONSUMER, assigned_partitions, find_coordinator
-from klamm.cli.record_requests import TopicPartition
-from klamm.client.wire_client import WireClient
+from klamm.client.groups import CONSUMER, assigned_partitions, commit_offsets, committed_offsets
+from klamm.client.offsets import EARLIEST, LATEST, Position, find_positions
+from klamm.client.operation import Backoff, FindLeaders, Operation, TopicPartition
+from klamm.client.reading import Consumed, Reader
+from klamm.client.routing import by_topic, partitions_of, send_to_coordinator
+from klamm.client.topics import await_topics
 from klamm.kproto import errors
-from klamm.kproto.apis import LEAVE_GROUP
 from klamm.kproto.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
-from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
-from klamm.kproto.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse
-from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
-from klamm.kproto.messages.sync_group import SyncGroupRequest, SyncGroupResponse
+from klamm.kproto.messages.heartbeat import HeartbeatRequest
+from klamm.kproto.messages.join_group import JoinGroupRequest
+from klamm.kproto.messages.leave_group import LeaveGroupRequest
+from klamm.kproto.messages.sync_group import SyncGroupRequest
 
 _SESSION_MS: Final = 45_000
 _REBALANCE_MS: Final = 20_000
 """Shorter than the timeout of a request: the response to JoinGroup can take so long."""
-_HEARTBEAT_S: Final = 3.0
+_HEARTBEAT_MS: Final = 3000
+"""Also how often offsets are committed, and topics checked for new partitions."""
 _RANGE: Final = "range"
 _VERSION: Final = struct.pack(">h", 0)
 """The version in front of subscriptions and assignments."""
-_BY_NAME: Final = 9
-"""The last version of OffsetCommit with names of topics instead of ids."""
-_REJOIN: Final = frozenset(
-    {
-        errors.REBALANCE_IN_PROGRESS,
-        errors.ILLEGAL_GENERATION,
-        errors.UNKNOWN_MEMBER_ID,
-        errors.NOT_COORDINATOR,
-        errors.COORDINATOR_NOT_AVAILABLE,
-        errors.COORDINATOR_LOAD_IN_PROGRESS,
-    }
-)
+_LEAVE_ONE_MEMBER: Final = 2
+"""The last version of LeaveGroup for a single member."""
+_REJOIN: Final = frozenset({errors.REBALANCE_IN_PROGRESS, errors.ILLEGAL_GENERATION, errors.UNKNOWN_MEMBER_ID})
 
 
-class GroupMember:
-    """Call `join` first, and again when `heartbeat` returns False."""
+class Consumer:
+    """Call `poll` in a loop, `mark_processed` when its records are handled, and `close` at the end.
 
-    def __init__(self, client: ClusterClient, group_id: str, topics: Iterable[str]) -> None:
-        self._client, self._group_id, self._topics = client, group_id, sorted(topics)
-        self._member_id = ""
-        self._generation = -1
-        self._next_heartbeat_s = 0.0
+    `start`: where to begin in partitions for which the group has no offset. `indexes`: only these partitions, without a
+    group. `has_end`: read only up to where the logs end at the start.
+    """
 
-    def join(self) -> list[TopicPartition]:
-        """Join, also after a rebalance. Returns the assigned partitions. Raises KafkaError."""
-        while True:
-            coordinator = self._coordinator()
-            joined = self._join(coordinator)
-            if joined.error_code == errors.MEMBER_ID_REQUIRED:
-                self._member_id = joined.member_id
-                continue
-            if not joined.error_code:
-                self._member_id, self._generation = joined.member_id, joined.generation_id
-                synced = self._sync(coordinator, joined)
-                if not synced.error_code:
-                    self._next_heartbeat_s = time.monotonic() + _HEARTBEAT_S
-                    return assigned_partitions(synced.assignment)
-            self._check(synced.error_code if not joined.error_code else joined.error_code)
-            time.sleep(PAUSE_S)
+    def __init__(
+        self,
+        topics: Collection[str],
+        start: Position,
+        *,
+        group_id: str | None = None,
+        indexes: Collection[int] = (),
+        is_committed: bool = False,
+        has_end: bool = False,
+    ) -> None:
+        self._topics, self._start, self._group_id, self._indexes = sorted(set(topics)), start, group_id, indexes
+        self._is_committed, self._has_end = is_committed, has_end
+        self._partitions: list[TopicPartition] = []
+        """Those of the topics, also if other members read them."""
+        self._reader: Reader | None = None
+        self._processed: dict[TopicPartition, int] = {}
+        self._member_id, self._generation = "", -1
+        self._heartbeat_ms = 0.0
+        self._idle = Backoff()
 
-    def heartbeat(self) -> bool:
-        """Keep the session alive, if it is time. Returns False if the member must join again. Raises KafkaError."""
-        if time.monotonic() < self._next_heartbeat_s:
+    @property
+    def is_done(self) -> bool:
+        return self._reader is not None and self._reader.is_done
+
+    def poll(self, now_ms: float, wait_ms: int, limit: int | None = None) -> Operation[list[Consumed]]:
+        """The next records, as `Reader.read` returns them. `now_ms`: a monotonic time."""
+        if self._reader is None or now_ms >= self._heartbeat_ms:
+            self._heartbeat_ms = now_ms + _HEARTBEAT_MS
+            is_current = self._reader is not None and (yield from self._keep_membership())
+            partitions = yield from partitions_of(self._topics, self._indexes)
+            if not is_current or (partitions != self._partitions and not self._has_end):
+                yield from self._assign(partitions)
+        assert self._reader is not None
+        if not self._reader.positions and not (yield self._idle):  # a group can have more members than partitions
+            self._idle = Backoff()
+        return (yield from self._reader.read(wait_ms, limit))
+
+    def mark_processed(self) -> None:
+        """Let the group commit the records that `poll` has returned."""
+        if self._reader is not None:
+            self._processed = dict(self._reader.positions)
+
+    def close(self) -> Operation[None]:
+        """Commit, and leave the group, so that the others get the partitions at once."""
+        if self._group_id is not None and self._member_id:
+            yield from self._as_member(self._commit())
+            request = LeaveGroupRequest(group_id=self._group_id, member_id=self._member_id)
+            yield from self._as_member(send_to_coordinator(self._group_id, request, newest=_LEAVE_ONE_MEMBER))
+
+    def _assign(self, partitions: list[TopicPartition]) -> Operation[None]:
+        """Find the partitions to read, and where to start."""
+        previous, known = set(self._partitions), self._processed
+        self._partitions = partitions
+        if self._group_id is not None:
+            self._processed = {}
+            partitions = yield from self._join(self._group_id)
+            for name, indexes in by_topic({partition: partition[1] for partition in partitions}).items():
+                yield from await_topics([name], partitions=max(indexes) + 1)  # the leader may know of more
+            known = {one: row.offset for one, row in (yield from committed_offsets(self._group_id)).items()}
+        # All records of a partition that was added after the start are new.
+        starts = {
+            partition: Position("earliest") if previous and partition not in previous else self._start
+            for partition in partitions
+            if partition not in known
+        }
+        offsets = known | (yield from find_positions(starts, is_committed=self._is_committed))
+        ends = None
+        if self._has_end:
+            latest = dict.fromkeys(partitions, Position("latest"))
+            ends = yield from find_positions(latest, is_committed=self._is_committed)
+        self._processed = {partition: offsets[partition] for partition in partitions}
+        reset = LATEST if self._start.kind == "latest" else EARLIEST
+        self._reader = Reader(self._processed, ends, is_committed=self._is_committed, reset=reset)
+
+    # -- the group
+
+    def _keep_membership(self) -> Operation[bool]:
+        """Commit and send a heartbeat. Returns False if the member must join again."""
+        if self._group_id is None:
             return True
-        self._next_heartbeat_s = time.monotonic() + _HEARTBEAT_S
         request = HeartbeatRequest(group_id=self._group_id, generation_id=self._generation, member_id=self._member_id)
-        return self._check(self._coordinator().ask_newest(request, HeartbeatResponse).error_code)
-
-    def commit(self, offsets: Mapping[TopicPartition, int]) -> None:
-        """Commit offsets, unless another member has the partitions already. Raises KafkaError."""
-        topic = OffsetCommitRequest.OffsetCommitRequestTopic
-        rows = [
-            topic(
-                name=partition.topic,
-                partitions=[
-                    topic.OffsetCommitRequestPartition(
-                        partition_index=partition.number, committed_offset=offset, committed_metadata=""
-                    )
-                ],
-            )
-            for partition, offset in offsets.items()
-        ]
-        if not rows:
-            return
-        request = OffsetCommitRequest(
-            group_id=self._group_id,
-            generation_id_or_member_epoch=self._generation,
-            member_id=self._member_id,
-            topics=rows,
+        return (yield from self._as_member(self._commit())) and (
+            yield from self._as_member(send_to_coordinator(self._group_id, request))
         )
-        response = self._coordinator().ask_newest(request, OffsetCommitResponse, _BY_NAME)
-        for result in response.topics:
-            for row in result.partitions:
-                self._check(row.error_code)
 
-    def leave(self) -> None:
-        """Leave, so that the others get the partitions at once."""
-        identity = LeaveGroupRequest.MemberIdentity(member_id=self._member_id)
-        connection = self._coordinator()
-        if connection.versions()[LEAVE_GROUP][1] >= 3:
-            connection.ask_newest(LeaveGroupRequest(group_id=self._group_id, members=[identity]), LeaveGroupResponse)
-        else:
-            connection.ask_newest(
-                LeaveGroupRequest(group_id=self._group_id, member_id=self._member_id), LeaveGroupResponse
+    def _commit(self) -> Operation[None]:
+        assert self._group_id is not None
+        return commit_offsets(self._group_id, self._processed, self._member_id, self._generation)
+
+    def _as_member(self, operation: Operation[Any]) -> Operation[bool]:
+        """Returns False if the operation is refused because the group has moved on."""
+        try:
+            yield from operation
+        except KafkaError as error:
+            if error.code not in _REJOIN:
+                raise
+            return False
+        return True
+
+    def _join(self, group_id: str) -> Operation[list[TopicPartition]]:
+        """Join, also after a rebalance. Returns the assigned partitions."""
+        subscription = _VERSION + ConsumerProtocolSubscription(topics=self._topics).encode(0)
+        while True:
+            request = JoinGroupRequest(
+                group_id=group_id,
+                session_timeout_ms=_SESSION_MS,
+                rebalance_timeout_ms=_REBALANCE_MS,
+                member_id=self._member_id,
+                protocol_type=CONSUMER,
+                protocols=[JoinGroupRequest.JoinGroupRequestProtocol(name=_RANGE, metadata=subscription)],
             )
+            try:
+                joined = yield from send_to_coordinator(group_id, request, _unless_id_is_given, is_creating=True)
+                self._member_id, self._generation = joined.member_id, joined.generation_id
+                if not joined.error_code:
+                    return (yield from self._sync(group_id, joined))
+            except KafkaError as error:
+                if error.code not in _REJOIN:
+                    raise
+                if error.code == errors.UNKNOWN_MEMBER_ID:
+                    self._member_id = ""
 
-    def _coordinator(self) -> WireClient:
-        return self._client.connection_to(find_coordinator(self._client, self._group_id))
-
-    def _check(self, code: int) -> bool:
-        """Whether the member can continue without joining again. Raises KafkaError."""
-        if code == errors.UNKNOWN_MEMBER_ID:
-            self._member_id = ""
-        if code and code not in _REJOIN:
-            raise KafkaError(code)
-        return not code
-
-    def _join(self, coordinator: WireClient) -> JoinGroupResponse:
-        subscription = ConsumerProtocolSubscription(topics=self._topics)
-        protocol = JoinGroupRequest.JoinGroupRequestProtocol(name=_RANGE, metadata=_VERSION + subscription.encode(0))
-        request = JoinGroupRequest(
-            group_id=self._group_id,
-            session_timeout_ms=_SESSION_MS,
-            rebalance_timeout_ms=_REBALANCE_MS,
-            member_id=self._member_id,
-            protocol_type=CONSUMER,
-            protocols=[protocol],
-        )
-        return coordinator.ask_newest(request, JoinGroupResponse)
-
-    def _sync(self, coordinator: WireClient, joined: JoinGroupResponse) -> SyncGroupResponse:
+    def _sync(self, group_id: str, joined: Any) -> Operation[list[TopicPartition]]:
         assignments = []
         if joined.leader == joined.member_id and not joined.skip_assignment:
             subscriptions = {
                 member.member_id: ConsumerProtocolSubscription.decode_from(member.metadata, 2, 0)[0].topics
                 for member in joined.members
             }
-            counts = {
-                str(row.name): len(row.partitions)
-                for row in self._client.metadata(
-                    sorted({name for names in subscriptions.values() for name in names})
-                ).topics
-            }
+            topics = yield FindLeaders(sorted({name for names in subscriptions.values() for name in names}))
+            counts = {name: len(topic.leaders) for name, topic in topics.items() if not isinstance(topic, KafkaError)}
             assignments = [
                 SyncGroupRequest.SyncGroupRequestAssignment(member_id=member_id, assignment=_encoded(partitions))
                 for member_id, partitions in assign_ranges(subscriptions, counts).items()
             ]
         request = SyncGroupRequest(
-            group_id=self._group_id,
+            group_id=group_id,
             generation_id=joined.generation_id,
             member_id=joined.member_id,
             protocol_type=CONSUMER,
             protocol_name=joined.protocol_name,
             assignments=assignments,
         )
-        return coordinator.ask_newest(request, SyncGroupResponse)
+        return assigned_partitions((yield from send_to_coordinator(group_id, request)).assignment)
+
+
+def _unless_id_is_given(joined: Any) -> list[Any]:
+    """The first response to JoinGroup has the member's id in an error."""
+    return [] if joined.error_code == errors.MEMBER_ID_REQUIRED else [joined]
 
 
 def assign_ranges(
@@ -179,13 +204,12 @@ def assign_ranges(
         start = 0
         for number, member_id in enumerate(members):
             size = count // len(members) + (number < count % len(members))
-            assigned[member_id] += [TopicPartition(topic, index) for index in range(start, start + size)]
+            assigned[member_id] += [(topic, index) for index in range(start, start + size)]
             start += size
     return assigned
 
 
 def _encoded(partitions: Sequence[TopicPartition]) -> bytes:
-    row = ConsumerProtocolAssignment.TopicPartition
-    topics = dict.fromkeys(partition.topic for partition in partitions)
-    rows = [row(topic=name, partitions=[p.number for p in partitions if p.topic == name]) for name in topics]
+    topics = by_topic({partition: partition[1] for partition in partitions})
+    rows = [ConsumerProtocolAssignment.TopicPartition(topic=name, partitions=topics[name]) for name in topics]
     return _VERSION + ConsumerProtocolAssignment(assigned_partitions=rows).encode(0)

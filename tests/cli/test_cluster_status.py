@@ -6,15 +6,14 @@ import io
 import json
 import subprocess
 import sys
-from typing import Any, cast
+from typing import Any
 
 import pytest
 from rich.console import Console
 
 from klamm.cli.cluster.status import show
 from klamm.cli.connecting import parse_bootstrap
-from klamm.client.channel import Channel
-from klamm.client.cluster import ClusterState, describe_over
+from klamm.client.cluster import ClusterState, describe_cluster
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
@@ -24,7 +23,6 @@ from klamm.kproto.messages.describe_topic_partitions import (
     DescribeTopicPartitionsResponse,
 )
 from klamm.kproto.schema import Message
-from klamm.runtime.reply import Reply
 from klamm.testing import Cluster
 
 Topic = DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic
@@ -51,7 +49,7 @@ def replica(node_id: int, end_offset: int, fetched_ms: int) -> ReplicaState:
 
 
 class Answers:
-    """A fake channel to brokers 1 to 3, of which 3 is fenced, and controllers 1, 101 and 102.
+    """The responses of brokers 1 to 3, of which 3 is fenced, and controllers 1, 101 and 102.
 
     102 has not fetched for a minute, and broker 9 has replicas but is not registered.
     """
@@ -59,11 +57,6 @@ class Answers:
     def __init__(self, *, is_old: bool = False) -> None:
         self.is_old = is_old
         self.cursors: list[Any] = []
-
-    def send(self, request: Message) -> Reply[Message]:
-        reply: Reply[Message] = Reply()
-        reply.resolve(self.answer(request))
-        return reply
 
     def answer(self, request: Message) -> Message | KafkaError:
         if isinstance(request, DescribeClusterRequest):
@@ -106,8 +99,14 @@ class Answers:
         )
 
 
-async def state_of(answers: Answers) -> ClusterState:
-    return await describe_over(cast(Channel, answers))
+def state_of(answers: Answers) -> ClusterState:
+    operation, result = describe_cluster(), None
+    while True:
+        try:
+            send = operation.throw(result) if isinstance(result, KafkaError) else operation.send(result)
+        except StopIteration as done:
+            return done.value
+        result = answers.answer(send.request)
 
 
 def shown(state: ClusterState) -> str:
@@ -116,9 +115,9 @@ def shown(state: ClusterState) -> str:
     return output.getvalue()
 
 
-async def test_what_a_cluster_tells() -> None:
+def test_what_a_cluster_tells() -> None:
     answers = Answers()
-    state = await state_of(answers)
+    state = state_of(answers)
     assert answers.cursors == [None, ("orders", 1)]
     nodes = {node.node_id: node for node in state.nodes}
     assert {number: node.roles for number, node in nodes.items()} == {
@@ -146,13 +145,13 @@ async def test_what_a_cluster_tells() -> None:
     assert not state.is_healthy
 
 
-async def test_kafka_before_fenced_brokers_were_told() -> None:
-    state = await state_of(Answers(is_old=True))
+def test_kafka_before_fenced_brokers_were_told() -> None:
+    state = state_of(Answers(is_old=True))
     assert [node.node_id for node in state.nodes if "broker" in node.roles] == [1, 2, 3, 9]
 
 
-async def test_how_it_looks() -> None:
-    lines = shown(await state_of(Answers())).splitlines()
+def test_how_it_looks() -> None:
+    lines = shown(state_of(Answers())).splitlines()
     assert lines[0] == "cluster abc, active controller node 101, epoch 7"
 
     def words(start: str) -> list[str]:

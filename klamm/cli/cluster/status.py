@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import argparse
-import asyncio
 import json
-import sys
 from typing import TYPE_CHECKING, Final
 
-from klamm.cli.connecting import Unreachable, access_of, add_server_argument, parse_bootstrap, seconds
+from klamm.cli.connecting import access_of, add_server_argument, open_client, parse_bootstrap, report, seconds
+from klamm.kproto.errors import KafkaError, ProtocolError
 
 if TYPE_CHECKING:
     from rich.console import Console
@@ -40,11 +39,12 @@ def run(args: argparse.Namespace) -> int:
     from klamm.client.cluster import describe_cluster
 
     try:
-        servers, access = parse_bootstrap(args.bootstrap_server), access_of(args)
-        state = asyncio.run(describe_cluster(servers, args.timeout * 1000, access))
-    except (Unreachable, OSError, ValueError) as error:
-        print(f"klamm: {error}", file=sys.stderr)
-        return 2
+        with open_client(
+            parse_bootstrap(args.bootstrap_server), access_of(args), args.timeout, "klamm-cluster"
+        ) as client:
+            state = client.run(describe_cluster())
+    except (KafkaError, ProtocolError, OSError, ValueError) as error:
+        return report(error, 2)
     if args.json:
         print(json.dumps(state.as_json(), indent=1))
     else:

@@ -4,24 +4,14 @@ from __future__ import annotations
 
 import argparse
 import json
-import sys
-from typing import TYPE_CHECKING
+from typing import Any
 
-from klamm.cli.connecting import (
-    ClusterClient,
-    Unreachable,
-    access_of,
-    add_server_argument,
-    describe_error,
-    failure_text,
-    parse_bootstrap,
-    seconds,
-)
+from klamm.cli.connecting import add_server_argument, plain, report, run_connected, seconds
+from klamm.client import topics as operations
+from klamm.client.blocking import Client, ConnectionFailed
+from klamm.client.topics import Topic
 from klamm.kproto import errors
-from klamm.kproto.errors import KafkaError, ProtocolError
-
-if TYPE_CHECKING:
-    from klamm.cli.topic_requests import Topic
+from klamm.kproto.errors import KafkaError
 
 _EPILOG = """\
 exit status: 0 done, 1 the cluster refused it, 2 no broker responds
@@ -87,29 +77,11 @@ def _setting(text: str) -> tuple[str, str]:
 
 
 def run(args: argparse.Namespace) -> int:
-    try:
-        servers, access = parse_bootstrap(args.bootstrap_server), access_of(args)
-        with ClusterClient(servers, timeout_s=args.timeout, access=access) as client:
-            return int(_COMMANDS[args.topics_command](client, args))
-    except Unreachable as error:
-        print(f"klamm: no broker responds: {error}", file=sys.stderr)
-    except ValueError as error:
-        print(f"klamm: {error}", file=sys.stderr)
-    except KafkaError as error:
-        print(f"klamm: {describe_error(error.code, error.message)}", file=sys.stderr)
-        return 1
-    except ProtocolError as error:
-        print(f"klamm: {error}", file=sys.stderr)
-        return 1
-    except OSError as error:
-        print(f"klamm: the connection to {args.bootstrap_server} failed: {failure_text(error)}", file=sys.stderr)
-    return 2
+    return run_connected(args, _COMMANDS[args.topics_command])
 
 
-def _list(client: ClusterClient, args: argparse.Namespace) -> int:
-    from klamm.cli.topic_requests import list_topics
-
-    topics = [topic for topic in list_topics(client) if args.internal or not topic.is_internal]
+def _list(client: Client, args: argparse.Namespace) -> int:
+    topics = [topic for topic in client.run(operations.list_topics()) if args.internal or not topic.is_internal]
     if args.json:
         _print_json(topics)
     else:
@@ -118,21 +90,19 @@ def _list(client: ClusterClient, args: argparse.Namespace) -> int:
     return 0
 
 
-def _describe(client: ClusterClient, args: argparse.Namespace) -> int:
-    from klamm.cli.topic_requests import add_config, describe_topics, list_topics
-
+def _describe(client: Client, args: argparse.Namespace) -> int:
     if args.topics:
-        topics = describe_topics(client, list(dict.fromkeys(args.topics)))
+        topics = client.run(operations.list_topics(dict.fromkeys(args.topics)))
     else:
-        topics = [topic for topic in list_topics(client) if not topic.is_internal]
-        add_config(client, topics)
+        topics = [topic for topic in client.run(operations.list_topics()) if not topic.is_internal]
+    client.run(operations.add_config(topics))
     if args.json:
         _print_json(topics)
         return 0
     for topic in topics:
         print(f"{topic.name}: {_size(topic)}, id {topic.topic_id}")
         for key, value in (topic.config or {}).items():
-            print(f"  {key}={value}")
+            print(plain(f"  {key}={value}"))
         rows = [["partition", "leader", "replicas", "in sync"]]
         for one in topic.partitions:
             leader = str(one.leader_id) if one.leader_id >= 0 else "none"
@@ -143,19 +113,18 @@ def _describe(client: ClusterClient, args: argparse.Namespace) -> int:
     return 0
 
 
-def _create(client: ClusterClient, args: argparse.Namespace) -> int:
-    from klamm.cli.topic_requests import await_topic, create_topic, describe_topics
-
+def _create(client: Client, args: argparse.Namespace) -> int:
     status, created = 0, []
     for name in dict.fromkeys(args.topics):
         try:
-            create_topic(
-                client,
-                name,
-                partitions=args.partitions,
-                replication_factor=args.replication_factor,
-                config=dict(args.config),
-                timeout_ms=int(args.timeout * 1000),
+            client.run(
+                operations.create_topic(
+                    name,
+                    partitions=args.partitions,
+                    replication_factor=args.replication_factor,
+                    config=dict(args.config).items(),
+                    timeout_ms=int(args.timeout * 1000),
+                )
             )
         except KafkaError as error:
             if not (args.if_not_exists and error.code == errors.TOPIC_ALREADY_EXISTS):
@@ -164,30 +133,29 @@ def _create(client: ClusterClient, args: argparse.Namespace) -> int:
             verb = "exists already"
         else:
             verb = "created"
-        await_topic(client, name, exists=True)
-        (topic,) = describe_topics(client, [name])
+        client.run(operations.await_topics([name]))
+        (topic,) = client.run(operations.list_topics([name]))
         created.append(topic)
         if not args.json:
             print(f"{name}: {verb}, {_size(topic)}")
     if args.json:
+        client.run(operations.add_config(created))
         _print_json(created)
     return status
 
 
-def _delete(client: ClusterClient, args: argparse.Namespace) -> int:
-    from klamm.cli.topic_requests import await_topic, delete_topic
-
+def _delete(client: Client, args: argparse.Namespace) -> int:
     status, deleted = 0, []
     for name in dict.fromkeys(args.topics):
         try:
-            delete_topic(client, name, timeout_ms=int(args.timeout * 1000))
+            client.run(operations.delete_topics([name], timeout_ms=int(args.timeout * 1000)))
         except KafkaError as error:
             if not (args.if_exists and error.code == errors.UNKNOWN_TOPIC_OR_PARTITION):
                 status = _refused(name, error)
             elif not args.json:
                 print(f"{name}: does not exist")
             continue
-        await_topic(client, name, exists=False)
+        client.run(operations.await_topics([name], partitions=0))
         deleted.append({"name": name})
         if not args.json:
             print(f"{name}: deleted")
@@ -200,8 +168,9 @@ _COMMANDS = {"list": _list, "create": _create, "describe": _describe, "delete": 
 
 
 def _refused(name: str, error: KafkaError) -> int:
-    print(f"klamm: {name}: {describe_error(error.code, error.message)}", file=sys.stderr)
-    return 1
+    if isinstance(error, ConnectionFailed):
+        raise error
+    return report(f"{name}: {error}")
 
 
 def _size(topic: Topic) -> str:
@@ -210,4 +179,10 @@ def _size(topic: Topic) -> str:
 
 
 def _print_json(topics: list[Topic]) -> None:
-    print(json.dumps([topic.as_json() for topic in topics], indent=1))
+    print(json.dumps([_as_json(topic) for topic in topics], indent=1))
+
+
+def _as_json(topic: Topic) -> dict[str, Any]:
+    row = {"name": topic.name, "topic_id": topic.topic_id, "is_internal": topic.is_internal}
+    partitions = [{name: value for name, value in vars(one).items() if value is not None} for one in topic.partitions]
+    return {**row, **({} if topic.config is None else {"config": topic.config}), "partitions": partitions}

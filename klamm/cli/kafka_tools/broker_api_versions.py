@@ -5,8 +5,8 @@ from __future__ import annotations
 import sys
 from collections.abc import Mapping, Sequence
 
-from klamm.cli.connecting import failure_text
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect
+from klamm.client.blocking import failure_text
 from klamm.kproto.apis import APIS, BROKER
 from klamm.kproto.errors import KafkaError, ProtocolError
 
@@ -18,19 +18,19 @@ def run(name: str, arguments: Sequence[str]) -> int:
         parser.error('Missing required argument "[bootstrap-server]"')
     try:
         with connect(name, args.bootstrap_server, args.command_config) as client:
-            for broker in sorted(client.metadata([]).brokers, key=lambda broker: int(broker.node_id)):
+            for broker in sorted(client.metadata().brokers, key=lambda broker: int(broker.node_id)):
                 start = (
                     f"{broker.host}:{broker.port} (id: {broker.node_id} rack: {broker.rack or 'null'} isFenced: false)"
                 )
                 try:
-                    versions = client.connection_to(broker.node_id).versions()
-                except (OSError, ProtocolError, KafkaError) as error:
+                    versions = client.versions(broker.node_id)
+                except KafkaError as error:
                     print(f"{start} -> ERROR: {failure_text(error)}")
                 else:
                     print(f"{start} -> (\n\t{_versions_text(versions)}\n)")
         return 0
-    except (ToolError, OSError, ProtocolError, KafkaError) as error:
-        print(error if isinstance(error, ToolError) else failure_text(error), file=sys.stderr)
+    except (ToolError, ProtocolError, KafkaError) as error:
+        print(failure_text(error), file=sys.stderr)
         return 1
 
 

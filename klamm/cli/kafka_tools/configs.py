@@ -8,18 +8,20 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
-from klamm.cli.config_requests import (
+from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect
+from klamm.client.blocking import Client
+from klamm.client.configs import (
     BROKER,
     BROKER_DEFAULT_SOURCE,
     BROKER_SOURCE,
+    SOURCES,
     TOPIC,
     TOPIC_SOURCE,
     Setting,
-    alter_settings,
-    describe_settings,
+    alter_configs,
+    describe_configs,
 )
-from klamm.cli.connecting import ClusterClient, failure_text
-from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect
+from klamm.client.topics import list_topics
 from klamm.kproto.errors import KafkaError, ProtocolError
 
 _OPTIONS: Final = {
@@ -39,14 +41,6 @@ _OPTIONS: Final = {
     "force": (None, "has no effect"),
 }
 _NOT_SUPPORTED: Final = ("users", "clients", "ips", "client-metrics", "groups", "broker-loggers")
-_SOURCES: Final = (
-    "UNKNOWN",
-    "DYNAMIC_TOPIC_CONFIG",
-    "DYNAMIC_BROKER_CONFIG",
-    "DYNAMIC_DEFAULT_BROKER_CONFIG",
-    "STATIC_BROKER_CONFIG",
-    "DEFAULT_CONFIG",
-)
 _COMMA: Final = re.compile(r",(?![^\[]*\])")
 """A comma outside brackets."""
 
@@ -66,14 +60,16 @@ def run(name: str, arguments: Sequence[str]) -> int:
                 raise ToolError(f"An entity name must be specified with --alter of {_type_name(resource_type)}")
         with connect(name, args.bootstrap_server, args.command_config) as client:
             if args.alter:
-                alter_settings(client, resource_type, entity or "", added, deleted)
+                client.run(
+                    alter_configs(resource_type, entity or "", [*added.items(), *((key, None) for key in deleted)])
+                )
                 print(f"Completed updating {_title(resource_type, entity or '', 'default config for brokers')}.")
             else:
                 _describe(client, resource_type, entity, show_all=args.all)
         return 0
     except (KafkaError, OSError, ProtocolError) as error:
         print(f"Error while executing config command with args '{' '.join(arguments)}'", file=sys.stderr)
-        print(error.message if isinstance(error, KafkaError) else failure_text(error), file=sys.stderr)
+        print(error.message if isinstance(error, KafkaError) else error, file=sys.stderr)
     except ToolError as error:
         print(error, file=sys.stderr)
     return 1
@@ -127,17 +123,17 @@ def _changes(args: argparse.Namespace) -> tuple[dict[str, str], list[str]]:
     return added, deleted
 
 
-def _describe(client: ClusterClient, resource_type: int, entity: str | None, *, show_all: bool) -> None:
+def _describe(client: Client, resource_type: int, entity: str | None, *, show_all: bool) -> None:
     if resource_type == TOPIC:
-        known = sorted(topic.name or "" for topic in client.metadata(None).topics)
+        known = sorted(topic.name for topic in client.run(list_topics()))
     else:
-        known = [*(str(broker.node_id) for broker in client.metadata([]).brokers), ""]
+        known = [*(str(broker.node_id) for broker in client.metadata().brokers), ""]
     if entity is not None and entity not in known:
         kind = _type_name(resource_type).removesuffix("s")
         print(f"The {kind} '{entity}' doesn't exist and doesn't have dynamic config.")
         return
     for name in known if entity is None else [entity]:
-        settings = describe_settings(client, resource_type, [name], with_synonyms=True).get(name, [])
+        settings = client.run(describe_configs(resource_type, [name], with_synonyms=True)).get(name, [])
         source = TOPIC_SOURCE if resource_type == TOPIC else BROKER_SOURCE if name else BROKER_DEFAULT_SOURCE
         if name:
             print(f"{'All' if show_all else 'Dynamic'} configs for {_type_name(resource_type)[:-1]} {name} are:")
@@ -149,7 +145,7 @@ def _describe(client: ClusterClient, resource_type: int, entity: str | None, *, 
 
 
 def _setting_text(row: Setting) -> str:
-    synonyms = ", ".join(f"{_SOURCES[one.source]}:{one.name}={_value(one.value)}" for one in row.synonyms)
+    synonyms = ", ".join(f"{SOURCES.get(one.source, 'UNKNOWN')}:{one.name}={_value(one.value)}" for one in row.synonyms)
     return f"{row.name}={_value(row.value)} sensitive={str(row.is_sensitive).lower()} synonyms={{{synonyms}}}"
 
 

@@ -4,30 +4,19 @@ from __future__ import annotations
 
 import argparse
 import re
-import signal
 import sys
-import time
 from collections.abc import Sequence
 from typing import Final
 
-from klamm.cli.connecting import PAUSE_S, ClusterClient, failure_text
-from klamm.cli.group_requests import committed_offsets
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect, properties
 from klamm.cli.kafka_tools.record_text import RecordText
-from klamm.cli.record_requests import (
-    EARLIEST,
-    LATEST,
-    MOVED,
-    FetchedPartition,
-    TopicPartition,
-    fetch,
-    find_leaders,
-    find_offsets,
-)
-from klamm.client.consumer import GroupMember
-from klamm.kproto import errors
+from klamm.cli.record_streams import RecordPrinter
+from klamm.client.blocking import Client, failure_text
+from klamm.client.consumer import Consumer
+from klamm.client.offsets import EARLIEST, Position, list_offsets
+from klamm.client.routing import partitions_of
+from klamm.client.topics import list_topics
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.kproto.records import CONTROL_ABORT, batches, control_type, iter_records
 
 _OPTIONS: Final = {
     **CONNECTION_OPTIONS,
@@ -51,8 +40,6 @@ _OPTIONS: Final = {
     "value-deserializer": ("CLASS", "the same"),
     "skip-message-on-error": (None, "has no effect"),
 }
-_WAIT_MS: Final = 500
-_COMMIT_S: Final = 5.0
 
 
 def run(name: str, arguments: Sequence[str]) -> int:
@@ -60,20 +47,16 @@ def run(name: str, arguments: Sequence[str]) -> int:
     parser = ToolParser(name, text, _OPTIONS)
     args = parser.parse(arguments)
     _check(parser, args)
-    consumer = None
+    printer = None
     try:
+        printer = _printer(args)
         with connect(name, args.bootstrap_server, args.command_config) as client:
-            consumer = _Consumer(client, args)
-            for number in (signal.SIGTERM, signal.SIGINT):
-                signal.signal(number, consumer.stop)
-            return consumer.run()
-    except (ToolError, ValueError, KafkaError, ProtocolError, OSError) as error:
-        if isinstance(error, BrokenPipeError):
-            raise
+            return printer.run(client, _consumer(client, args))
+    except (ValueError, KafkaError, ProtocolError) as error:
         print(failure_text(error), file=sys.stderr)
         return 1
     finally:
-        print(f"Processed a total of {consumer.count if consumer else 0} messages", file=sys.stderr)
+        print(f"Processed a total of {printer.count if printer else 0} messages", file=sys.stderr)
 
 
 def _check(parser: ToolParser, args: argparse.Namespace) -> None:
@@ -99,135 +82,40 @@ def _check(parser: ToolParser, args: argparse.Namespace) -> None:
     args.command_config = args.command_config or getattr(args, "consumer.config")
 
 
-class _Consumer:
-    """Reads from the leaders of the partitions in turn. `count`: the number of printed records."""
-
-    def __init__(self, client: ClusterClient, args: argparse.Namespace) -> None:
-        settings = properties(args.command_property + args.consumer_property, args.command_config)
-        self.count = 0
-        self._signal = 0
-        self._client = client
-        text = properties(args.formatter_property + args.property, args.formatter_config)
-        for part in ("key", "value"):
-            if (chosen := getattr(args, f"{part}_deserializer")) is not None:
-                text[f"{part}.deserializer"] = chosen
-        self._text = RecordText(text)
-        self._max = int(args.max_messages) if args.max_messages else None
-        self._timeout_s = int(args.timeout_ms) / 1000 if args.timeout_ms else None
-        level = args.isolation_level or settings.get("isolation.level", "read_uncommitted")
-        self._is_committed = level.lower() == "read_committed"
-        reset = "earliest" if args.from_beginning else settings.get("auto.offset.reset", "latest")
-        self._reset = EARLIEST if reset == "earliest" else LATEST
-        group_id = args.group or settings.get("group.id")
-        if group_id != settings.get("group.id", group_id):
-            raise ToolError(f"--group {group_id} and group.id={settings['group.id']} do not match: remove one")
-        self._topics = [args.topic] if args.topic else _matching(client, args.include)
-        self._chosen = None if args.partition is None else TopicPartition(args.topic, int(args.partition))
-        self._start = args.offset
-        self._group_id = group_id if self._chosen is None else None
-        self._member = None if self._group_id is None else GroupMember(client, self._group_id, self._topics)
-        self._leaders: dict[TopicPartition, int] = {}
-        self._positions: dict[TopicPartition, int] = {}
-        self._next_commit_s = time.monotonic() + _COMMIT_S
-
-    def stop(self, number: int, _frame: object) -> None:
-        """End after the current request: its response must not be taken for that of a later one."""
-        self._signal = number
-
-    def run(self) -> int:
-        """Print records until a limit is reached or a signal comes. Returns the exit status.
-
-        Raises KafkaError, OSError.
-        """
-        last_s = time.monotonic()
-        self._assign()
-        try:
-            while not self._signal and (self._max is None or self.count < self._max):
-                before = self.count
-                self._fetch()
-                if self.count > before:
-                    last_s = time.monotonic()
-                elif self._timeout_s is not None and time.monotonic() - last_s >= self._timeout_s:
-                    break
-                if self._member is not None:
-                    self._keep_membership(self._member)
-        finally:
-            if self._member is not None:
-                self._member.commit(self._positions)
-                self._member.leave()
-        return 128 + self._signal if self._signal else 0
-
-    def _keep_membership(self, member: GroupMember) -> None:
-        if time.monotonic() >= self._next_commit_s:
-            self._next_commit_s = time.monotonic() + _COMMIT_S
-            member.commit(self._positions)
-        if not member.heartbeat():
-            member.commit(self._positions)
-            self._assign()
-
-    def _assign(self) -> None:
-        """Find the partitions to read, and where to start."""
-        self._leaders = find_leaders(self._client, self._topics, 60.0)
-        if self._chosen is not None:
-            partitions = [self._chosen] if self._chosen in self._leaders else []
-        else:
-            partitions = list(self._leaders) if self._member is None else self._member.join()
-        committed = {} if self._group_id is None else committed_offsets(self._client, self._group_id)
-        timestamps = dict.fromkeys([one for one in partitions if one not in committed], self._reset)
-        if self._start is not None:
-            timestamps = dict.fromkeys(timestamps, EARLIEST if self._start == "earliest" else LATEST)
-        found = find_offsets(self._client, self._leaders, timestamps)
-        if self._start is not None and self._start.isdecimal():
-            found = dict.fromkeys(found, int(self._start))
-        self._positions = {one: committed.get(one, found.get(one, 0)) for one in partitions}
-
-    def _fetch(self) -> None:
-        by_leader: dict[int, dict[TopicPartition, int]] = {}
-        for partition, offset in self._positions.items():
-            by_leader.setdefault(self._leaders[partition], {})[partition] = offset
-        if not by_leader:
-            time.sleep(PAUSE_S)
-        for node_id, positions in by_leader.items():
-            wait_ms = _WAIT_MS // len(by_leader)
-            for partition, row in fetch(
-                self._client, node_id, positions, wait_ms=wait_ms, is_committed=self._is_committed
-            ):
-                if row.error_code in MOVED:
-                    time.sleep(PAUSE_S)
-                    self._leaders = find_leaders(self._client, self._topics, 60.0)
-                elif row.error_code == errors.OFFSET_OUT_OF_RANGE:
-                    self._positions |= find_offsets(self._client, self._leaders, {partition: self._reset})
-                elif row.error_code:
-                    raise KafkaError(row.error_code)
-                elif row.records:
-                    self._print(partition, row)
-        sys.stdout.buffer.flush()
-
-    def _print(self, partition: TopicPartition, row: FetchedPartition) -> None:
-        aborted = sorted((one.first_offset, one.producer_id) for one in row.aborted_transactions or ())
-        skipped: set[int] = set()
-        for batch in batches(row.records or b""):
-            while aborted and aborted[0][0] <= batch.last_offset:
-                skipped.add(aborted.pop(0)[1])
-            if batch.is_control:
-                if any(control_type(record.key) == CONTROL_ABORT for record in iter_records(batch)):
-                    skipped.discard(batch.producer_id)
-            elif not (batch.is_transactional and batch.producer_id in skipped):
-                for record in iter_records(batch):
-                    if record.offset < self._positions[partition]:
-                        continue  # the batch begins before the position
-                    if self.count == self._max:
-                        return
-                    sys.stdout.buffer.write(self._text.of(partition.number, batch, record))
-                    self.count += 1
-                    self._positions[partition] = record.offset + 1
-            self._positions[partition] = batch.next_offset
+def _printer(args: argparse.Namespace) -> RecordPrinter:
+    given = properties(args.formatter_property + args.property, args.formatter_config)
+    for part in ("key", "value"):
+        if (chosen := getattr(args, f"{part}_deserializer")) is not None:
+            given[f"{part}.deserializer"] = chosen
+    limit = int(args.max_messages) if args.max_messages else None
+    return RecordPrinter(RecordText(given).of, limit, int(args.timeout_ms) / 1000 if args.timeout_ms else None)
 
 
-def _matching(client: ClusterClient, pattern: str) -> list[str]:
+def _consumer(client: Client, args: argparse.Namespace) -> Consumer:
+    settings = properties(args.command_property + args.consumer_property, args.command_config)
+    level = args.isolation_level or settings.get("isolation.level", "read_uncommitted")
+    is_committed = level.lower() == "read_committed"
+    group_id = args.group or settings.get("group.id")
+    if group_id != settings.get("group.id", group_id):
+        raise ToolError(f"--group {group_id} and group.id={settings['group.id']} do not match: remove one")
+    topics = [args.topic] if args.topic else _matching(client, args.include)
+    indexes = [] if args.partition is None else [int(args.partition)]
+    partitions = client.run(partitions_of(topics, indexes, is_creating=True))
+    is_earliest = args.from_beginning or settings.get("auto.offset.reset") == "earliest"
+    start = Position("earliest" if is_earliest else "latest")
+    if args.offset in ("earliest", "latest"):
+        start = Position(args.offset)
+    elif args.offset is not None:
+        # For an offset that has been deleted, Kafka's consumer applies auto.offset.reset.
+        (first,) = client.run(list_offsets(partitions, EARLIEST)).values()
+        start = Position("offset", int(args.offset)) if int(args.offset) >= first.offset else start
+    return Consumer(topics, start, group_id=None if indexes else group_id, indexes=indexes, is_committed=is_committed)
+
+
+def _matching(client: Client, pattern: str) -> list[str]:
     try:
         matching = re.compile(pattern.replace(",", "|"))
     except re.error:
         raise ToolError(f"{pattern} is an invalid regex.") from None
-    names = [str(row.name) for row in client.metadata(None).topics if not row.is_internal]
+    names = [topic.name for topic in client.run(list_topics()) if not topic.is_internal]
     return sorted(name for name in names if matching.fullmatch(name))

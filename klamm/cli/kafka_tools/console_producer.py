@@ -3,23 +3,20 @@
 from __future__ import annotations
 
 import argparse
-import os
 import random
-import re
 import sys
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import chain
 from typing import Final
 
-from klamm.cli.connecting import PAUSE_S, ClusterClient, failure_text
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect, properties
-from klamm.cli.record_requests import MOVED, TopicPartition, find_leaders, produce
+from klamm.cli.record_streams import input_chunks, produce_lines, split_lines
+from klamm.client.blocking import failure_text
+from klamm.client.producing import NewRecord, Producer
+from klamm.client.routing import find_topic
 from klamm.kproto.compression import UnknownCompression, codec_id
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.kproto.murmur2 import murmur2
-from klamm.kproto.record_encoding import Record
-from klamm.kproto.records import build_batch
 
 _WITHOUT_EFFECT: Final = (
     "batch-size", "timeout", "max-memory-bytes", "max-partition-memory-bytes", "message-send-max-retries",
@@ -45,8 +42,7 @@ _OPTIONS: Final = {
     **dict.fromkeys(_WITHOUT_EFFECT, ("N", "has no effect")),
     "max-block-ms": ("MS", "how long to wait for the topic (default: 60000)"),
 }
-_READ_BYTES: Final = 65536
-_LINE_END: Final = re.compile(rb"\r\n|\r(?!\Z)|\n")
+_LINE_END: Final = rb"\r\n|\r(?!\Z)|\n"
 """A final \\r can be the first half of \\r\\n."""
 
 
@@ -79,7 +75,7 @@ class LineFormat:
             given.get("ignore.error", "").lower() == "true",
         )
 
-    def record(self, line: bytes, number: int, timestamp_ms: int) -> Record:
+    def record(self, line: bytes, number: int) -> NewRecord:
         """The record of a line. Raises ToolError."""
         headers = []
         key = None
@@ -91,11 +87,11 @@ class LineFormat:
         if self.has_key:
             before, line = self._split(line, self.key_separator, "key separator", number)
             key = self._or_null(before)
-        return Record(0, timestamp_ms, key, self._or_null(line), tuple(headers))
+        return NewRecord(None, key, self._or_null(line), tuple(headers))
 
     def _split(self, text: bytes, separator: bytes, what: str, number: int) -> tuple[bytes, bytes]:
-        before, found, after = text.partition(separator)
-        if found:
+        before, separator, after = text.partition(separator)
+        if separator:
             return before, after
         if self.is_lenient:
             return self.null_marker or b"", text
@@ -118,15 +114,17 @@ def run(name: str, arguments: Sequence[str]) -> int:
         form = LineFormat.of(properties(args.reader_property + args.property, args.reader_config))
         acks, compression = _settings(args)
         with connect(name, args.bootstrap_server, args.command_config) as client:
-            producer = _Producer(client, args.topic, acks, compression, int(args.max_block_ms or 60_000) / 1000)
-            number = 0
-            for lines in _lines():
-                now_ms = time.time_ns() // 1_000_000
-                records = [form.record(line, number + at, now_ms) for at, line in enumerate(lines, 1)]
-                number += len(lines)
-                producer.send(records)
+            client.retry_s = int(args.max_block_ms or 60_000) / 1000
+            lines = split_lines(_prompted(), _LINE_END)
+            if first := next(lines, None):  # without input, no topic is created
+                client.run(find_topic(args.topic, is_creating=True))
+                producer = Producer(args.topic, random.getrandbits(31), acks=acks, compression=compression)
+                if acks == -1:
+                    client.run(producer.make_idempotent())
+                for _ in produce_lines(client, producer, chain([first], lines), form.record):
+                    pass
         return 0
-    except (ToolError, ValueError, KafkaError, ProtocolError, OSError) as error:
+    except (ValueError, KafkaError, ProtocolError, OSError) as error:
         print(failure_text(error), file=sys.stderr)
         return 1
 
@@ -147,50 +145,10 @@ def _settings(args: argparse.Namespace) -> tuple[int, int]:
         raise ToolError(f"Unknown compression name: {codec}") from None
 
 
-def _lines() -> Iterator[list[bytes]]:
-    """The lines of the standard input, as many at once as there are."""
-    is_terminal = sys.stdin.isatty()
-    rest = b""
-    while True:
-        if is_terminal:
-            print(">", end="", flush=True)
-        data = os.read(sys.stdin.fileno(), _READ_BYTES)
-        if not data:
-            if rest:
-                yield [rest.removesuffix(b"\r")]
-            return
-        *lines, rest = _LINE_END.split(rest + data) if b"\n" in data or b"\r" in data else [rest + data]
-        if lines:
-            yield lines
-
-
-class _Producer:
-    def __init__(self, client: ClusterClient, topic: str, acks: int, compression: int, timeout_s: float) -> None:
-        self._client, self._topic, self._acks, self._compression = client, topic, acks, compression
-        self._timeout_s = timeout_s
-        self._leaders: dict[TopicPartition, int] = {}
-
-    def send(self, records: Sequence[Record]) -> None:
-        """Produce records: those with a key to its partition, the others together to any. Raises KafkaError."""
-        if not self._leaders:
-            self._leaders = find_leaders(self._client, [self._topic], self._timeout_s)
-        count = len(self._leaders)
-        without_key = random.randrange(count)
-        by_partition: dict[int, list[Record]] = {}
-        for record in records:
-            number = without_key if record.key is None else (murmur2(record.key) & 0x7FFFFFFF) % count
-            chosen = by_partition.setdefault(number, [])
-            chosen.append(record._replace(offset=len(chosen)))
-        for number, chosen in by_partition.items():
-            self._send(TopicPartition(self._topic, number), build_batch(chosen, compression=self._compression))
-
-    def _send(self, partition: TopicPartition, batch: bytes) -> None:
-        deadline = time.monotonic() + self._timeout_s
-        while True:
-            try:
-                return produce(self._client, self._leaders[partition], partition, batch, self._acks)
-            except KafkaError as error:
-                if error.code not in MOVED or time.monotonic() >= deadline:
-                    raise
-            time.sleep(PAUSE_S)
-            self._leaders = find_leaders(self._client, [self._topic], self._timeout_s)
+def _prompted() -> Iterator[bytes]:
+    """The standard input, with a prompt on a terminal."""
+    prompt = ">" if sys.stdin.isatty() else ""
+    print(prompt, end="", flush=True)
+    for chunk in input_chunks():
+        yield chunk
+        print(prompt, end="", flush=True)

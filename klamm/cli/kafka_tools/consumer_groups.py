@@ -7,10 +7,18 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
-from klamm.cli.connecting import ClusterClient, failure_text
-from klamm.cli.group_requests import Group, committed_offsets, delete_groups, describe_group, list_groups
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect
-from klamm.cli.record_requests import LATEST, TopicPartition, find_leaders, find_offsets
+from klamm.client.blocking import Client, ConnectionFailed
+from klamm.client.groups import (
+    CLASSIC,
+    CONSUMER,
+    Group,
+    ListedGroup,
+    delete_group,
+    describe_group,
+    group_lag,
+    list_groups,
+)
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
 
@@ -58,25 +66,25 @@ def run(name: str, arguments: Sequence[str]) -> int:
     except ToolError as error:
         print(error, file=sys.stderr)
         return 1
-    except (KafkaError, ProtocolError, OSError) as error:
-        reason = error.message if isinstance(error, KafkaError) else failure_text(error)
+    except (KafkaError, ProtocolError) as error:
+        reason = error.message if isinstance(error, KafkaError) else error
         print(f"\nError: Executing consumer group command failed due to {reason}")
     return 0
 
 
-def _list(client: ClusterClient, args: argparse.Namespace) -> None:
+def _list(client: Client, args: argparse.Namespace) -> None:
     states, types = _checked("state", args.state, _STATES), _checked("type", args.type, _TYPES)
     groups = [
         group
-        for group in list_groups(client)
-        if (not states or group.group_state.lower() in states) and (not types or group.group_type.lower() in types)
+        for group in _listed(client)
+        if (not states or group.state.lower() in states) and (not types or group.type.lower() in types)
     ]
     names = [group.group_id for group in groups]
     columns = []
     if args.type is not None:
-        columns.append(["TYPE", *(group.group_type.capitalize() for group in groups)])
+        columns.append(["TYPE", *(group.type.capitalize() for group in groups)])
     if args.state is not None:
-        columns.append(["STATE", *(group.group_state for group in groups)])
+        columns.append(["STATE", *(group.state for group in groups)])
     if not columns:
         print(*names, sep="\n", end="\n" if names else "")
         return
@@ -93,19 +101,26 @@ def _checked(kind: str, given: str | None, known: Sequence[str]) -> set[str]:
     return values
 
 
-def _delete(client: ClusterClient, args: argparse.Namespace) -> None:
-    codes = delete_groups(client, _names(client, args))
-    if failed := {name: code for name, code in codes.items() if code}:
+def _delete(client: Client, args: argparse.Namespace) -> None:
+    deleted, failed = [], {}
+    for name in _names(client, args):
+        try:
+            client.run(delete_group(name))
+            deleted.append(f"'{name}'")
+        except ConnectionFailed:
+            raise
+        except KafkaError as error:
+            failed[name] = errors.info(error.code)
+    if failed:
         print("\nError: Deletion of some consumer groups failed:")
-        for name, code in failed.items():
-            info = errors.info(code)
-            print(f"* Group '{name}' could not be deleted due to: {info.name}: {info.message}")
-    if deleted := [f"'{name}'" for name, code in codes.items() if not code]:
+    for name, info in failed.items():
+        print(f"* Group '{name}' could not be deleted due to: {info.name}: {info.message}")
+    if deleted:
         print(f"Deletion of requested consumer groups ({', '.join(deleted)}) was successful.")
 
 
-def _describe(client: ClusterClient, args: argparse.Namespace) -> None:
-    groups = [describe_group(client, name) for name in _names(client, args)]
+def _describe(client: Client, args: argparse.Namespace) -> None:
+    groups = [client.run(describe_group(name, (CONSUMER, CLASSIC))) for name in _names(client, args)]
     for group in groups:
         if not group.members:
             print(f"\nConsumer group '{group.group_id}' has no active members.", file=sys.stderr)
@@ -117,8 +132,8 @@ def _describe(client: ClusterClient, args: argparse.Namespace) -> None:
             _print_offsets(client, group)
 
 
-def _print_state(client: ClusterClient, group: Group) -> None:
-    broker = next(one for one in client.metadata([]).brokers if one.node_id == group.coordinator)
+def _print_state(client: Client, group: Group) -> None:
+    broker = next(one for one in client.metadata().brokers if one.node_id == group.coordinator)
     coordinator = f"{broker.host}:{broker.port}  ({broker.node_id})"
     width = max(15, len(group.group_id))
     wide = max(25, len(coordinator))
@@ -142,20 +157,15 @@ def _print_members(group: Group) -> None:
         print(" ".join(cell.ljust(width) for cell, width in zip(row, [*widths, 15], strict=True)), end=" \n")
 
 
-def _print_offsets(client: ClusterClient, group: Group) -> None:
-    committed = committed_offsets(client, group.group_id)
-    members = {partition: member for member in group.members for partition in member.partitions}
-    partitions = sorted(committed.keys() | members.keys())
-    ends = _end_offsets(client, partitions)
-    rows = [
+def _print_offsets(client: Client, group: Group) -> None:
+    rows: list[tuple[str, ...]] = [
         ("GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG", "CONSUMER-ID", "HOST", "CLIENT-ID")
     ]
-    for partition in partitions:
-        offset, end, member = committed.get(partition), ends.get(partition), members.get(partition)
-        lag = None if offset is None or end is None else end - offset
-        numbers = ["-" if value is None else str(value) for value in (offset, end, lag)]
+    for one in client.run(group_lag(group)):
+        member, offset = one.member, one.committed and one.committed.offset
+        numbers = ["-" if value is None else str(value) for value in (one.partition[1], offset, one.end, one.lag)]
         owner = ("-", "-", "-") if member is None else (member.member_id, member.host, member.client_id)
-        rows.append((group.group_id, partition.topic, str(partition.number), *numbers, *owner))  # type: ignore[arg-type]
+        rows.append((group.group_id, one.partition[0], *numbers, *owner))
     least = (15, 15, 10, 15, 15, 15, 15, 15, 0)
     widths = [max(least[column], *(len(row[column]) for row in rows)) for column in range(8)]
     if len(rows) > 1:
@@ -164,16 +174,12 @@ def _print_offsets(client: ClusterClient, group: Group) -> None:
             print(" ".join(cell.ljust(width) for cell, width in zip(row, [*widths, 0], strict=True)))
 
 
-def _end_offsets(client: ClusterClient, partitions: Sequence[TopicPartition]) -> dict[TopicPartition, int]:
-    """The end of each partition's log, without topics that have been deleted."""
-    topics = {partition.topic for partition in partitions}
-    existing = [str(row.name) for row in client.metadata(topics).topics if not row.error_code]
-    leaders = find_leaders(client, existing, 10.0)
-    return find_offsets(client, leaders, {one: LATEST for one in partitions if one in leaders})
+def _listed(client: Client) -> list[ListedGroup]:
+    return [group for group in client.run(list_groups()) if group.protocol_type in ("", CONSUMER)]
 
 
-def _names(client: ClusterClient, args: argparse.Namespace) -> list[str]:
-    return [group.group_id for group in list_groups(client)] if args.all_groups else list(dict.fromkeys(args.group))
+def _names(client: Client, args: argparse.Namespace) -> list[str]:
+    return [group.group_id for group in _listed(client)] if args.all_groups else list(dict.fromkeys(args.group))
 
 
 _RUN: Final = {"list": _list, "describe": _describe, "delete": _delete}

@@ -9,8 +9,9 @@ import sys
 import time
 from collections.abc import Sequence
 
-from klamm.cli.connecting import PAUSE_S, Unreachable, parse_bootstrap
+from klamm.cli.connecting import PAUSE_S, parse_bootstrap
 from klamm.cli.kafka_tools.options import ToolError, client_access
+from klamm.client.blocking import Unreachable
 
 _DEFAULT_BROKER = "localhost:9092"
 
@@ -44,7 +45,7 @@ def run(name: str, arguments: Sequence[str]) -> int:
         elif not any(os.environ.get(variable) for variable in args.variables):
             raise ToolError(f"{' or '.join(args.variables)} is required: set the environment variable")
         return 0
-    except (ToolError, Unreachable, ValueError) as error:
+    except (Unreachable, ValueError) as error:
         print(f"{name}: {error}", file=sys.stderr)
         return 1
 

@@ -14,7 +14,8 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from klamm.cli.client_access import access_from, read_settings
-from klamm.cli.connecting import PAUSE_S, ClusterClient, Refused, Unreachable, parse_bootstrap
+from klamm.cli.connecting import PAUSE_S, open_client, parse_bootstrap
+from klamm.client.blocking import Client, Refused, Unreachable
 from klamm.kproto.release import KAFKA_VERSION
 
 if TYPE_CHECKING:
@@ -24,7 +25,7 @@ _API_TIMEOUT_MS: Final = 60_000
 """Kafka's default.api.timeout.ms: how long its tools wait for a broker that is still starting."""
 
 
-class ToolError(Exception):
+class ToolError(ValueError):
     """The tool ends with status 1 and this message."""
 
 
@@ -87,7 +88,7 @@ CONNECTION_OPTIONS: Final[Mapping[str, tuple[str | None, str]]] = {
 }
 
 
-def connect(name: str, bootstrap: str | None, config_file: str | None = None) -> ClusterClient:
+def connect(name: str, bootstrap: str | None, config_file: str | None = None) -> Client:
     """Connect to the cluster; wait for a broker that is still starting. Raises ToolError."""
     if not bootstrap:
         raise InvalidArgument("--bootstrap-server must be specified")
@@ -99,12 +100,11 @@ def connect(name: str, bootstrap: str | None, config_file: str | None = None) ->
     access = _access(settings, config_file)
     timeout_s = _milliseconds(settings, "default.api.timeout.ms", _API_TIMEOUT_MS) / 1000
     deadline = time.monotonic() + timeout_s
-    is_told = False
+    is_reported = False
     while True:
         try:
             request_s = _milliseconds(settings, "request.timeout.ms", 30_000) / 1000
-            client_id = settings.get("client.id", name)
-            return ClusterClient(servers, timeout_s=request_s, client_id=client_id, access=access)
+            return open_client(servers, access, request_s, settings.get("client.id", name))
         except Refused as error:
             raise ToolError(str(error)) from None
         except Unreachable as error:
@@ -112,9 +112,9 @@ def connect(name: str, bootstrap: str | None, config_file: str | None = None) ->
                 raise InvalidArgument(f"No resolvable bootstrap urls given in bootstrap.servers: {error}") from None
             if time.monotonic() >= deadline:
                 raise ToolError(f"Timed out waiting for a node assignment: {error}") from None
-            if not is_told:
+            if not is_reported:
                 print(f"{name}: waiting up to {timeout_s:g} s for a broker: {error}", file=sys.stderr, flush=True)
-                is_told = True
+                is_reported = True
         time.sleep(PAUSE_S)
 
 
@@ -132,13 +132,13 @@ def _access(settings: Mapping[str, str], config_file: str | None) -> Access:
 
 def properties(entries: Sequence[str], file: str | None = None) -> dict[str, str]:
     """The entries of an option that can be repeated, as key=value; they override those of a file. Raises ToolError."""
-    found = _read(file)
+    settings = _read(file)
     for entry in entries:
         key, equals, value = entry.partition("=")
         if not equals or not key.strip():
             raise ToolError(f"Invalid property {entry!r}: it must have the form key=value")
-        found[key.strip()] = value
-    return found
+        settings[key.strip()] = value
+    return settings
 
 
 def _read(path: str | None) -> dict[str, str]:

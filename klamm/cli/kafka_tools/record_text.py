@@ -6,8 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from klamm.cli.kafka_tools.options import ToolError
-from klamm.kproto.batch_header import Batch
-from klamm.kproto.record_encoding import Record
+from klamm.client.reading import Consumed
 
 _NOT_SUPPORTED: Final = ("print.epoch", "print.delivery", "headers.deserializer")
 _SIZES: Final = {"LongDeserializer": 8, "IntegerDeserializer": 4, "ShortDeserializer": 2}
@@ -52,11 +51,12 @@ class RecordText:
         self._headers_separator = given.get("headers.separator", ",").encode()
         self._null = given.get("null.literal", "null").encode()
 
-    def of(self, partition: int, batch: Batch, record: Record) -> bytes:
+    def of(self, consumed: Consumed) -> bytes:
         """The record with its separators."""
+        (_, partition), record, is_log_append_time = consumed
         parts = []
         if self._has_timestamp:
-            kind = "LogAppendTime" if batch.is_log_append_time else "CreateTime"
+            kind = "LogAppendTime" if is_log_append_time else "CreateTime"
             parts.append(b"NO_TIMESTAMP" if record.timestamp < 0 else f"{kind}:{record.timestamp}".encode())
         if self._has_partition:
             parts.append(f"Partition:{partition}".encode())

@@ -6,15 +6,22 @@ import argparse
 import re
 import sys
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from klamm.cli.connecting import ClusterClient, failure_text
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, InvalidArgument, ToolError, ToolParser, connect
+from klamm.client.blocking import Client
+from klamm.client.configs import DEFAULT_SOURCE, TOPIC, describe_configs
+from klamm.client.topics import (
+    Partition,
+    Topic,
+    add_partitions,
+    create_topic,
+    delete_topics,
+    list_topics,
+    list_with_eligible,
+)
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
-
-if TYPE_CHECKING:
-    from klamm.cli.topic_requests import Partition, Topic
 
 _ACTIONS: Final = ("list", "describe", "create", "alter", "delete")
 _OPTIONS: Final = {
@@ -70,14 +77,12 @@ def run(name: str, arguments: Sequence[str]) -> int:
             _RUN[action](client, args)
         return 0
     except KafkaError as error:
-        message: object = error.message or errors.info(error.code).message
+        message: object = error.message
     except InvalidArgument as error:
         print(error, file=sys.stderr)
         return 1
-    except ToolError as error:
+    except (ToolError, ProtocolError) as error:
         message = error
-    except (OSError, ProtocolError) as error:
-        message = failure_text(error)
     print(f"Error while executing topic command : {message}")
     return 1
 
@@ -101,14 +106,12 @@ def _checked_action(parser: ToolParser, args: argparse.Namespace) -> str:
     return action
 
 
-def _list(client: ClusterClient, args: argparse.Namespace) -> None:
+def _list(client: Client, args: argparse.Namespace) -> None:
     for topic in _matching(client, args, is_required=False):
         print(topic.name)
 
 
-def _create(client: ClusterClient, args: argparse.Namespace) -> None:
-    from klamm.cli.topic_requests import create_topic
-
+def _create(client: Client, args: argparse.Namespace) -> None:
     config = {}
     for entry in args.config:
         key, equals, value = entry.partition("=")
@@ -125,15 +128,16 @@ def _create(client: ClusterClient, args: argparse.Namespace) -> None:
     if args.delete_config:
         print("delete-config option is no longer supported and has no effect.", file=sys.stderr)
     try:
-        create_topic(
-            client,
-            args.topic,
-            partitions=_number(args, "partitions", "The partitions must be greater than 0"),
-            replication_factor=_number(
-                args, "replication-factor", "The replication factor must be between 1 and 32767 inclusive", 32767
-            ),
-            config=config,
-            assignments=_assignments(args.replica_assignment),
+        client.run(
+            create_topic(
+                args.topic,
+                partitions=_number(args, "partitions", "The partitions must be greater than 0"),
+                replication_factor=_number(
+                    args, "replication-factor", "The replication factor must be between 1 and 32767 inclusive", 32767
+                ),
+                config=config.items(),
+                assignments=_assignments(args.replica_assignment).items(),
+            )
         )
     except KafkaError as error:
         if error.code != errors.TOPIC_ALREADY_EXISTS or not args.if_not_exists:
@@ -142,13 +146,15 @@ def _create(client: ClusterClient, args: argparse.Namespace) -> None:
         print(f"Created topic {args.topic}.")
 
 
-def _describe(client: ClusterClient, args: argparse.Namespace) -> None:
-    from klamm.cli.config_requests import DEFAULT_SOURCE, TOPIC, describe_settings
-    from klamm.cli.topic_requests import add_eligible
-
+def _describe(client: Client, args: argparse.Namespace) -> None:
     topics = _matching(client, args)
-    settings = describe_settings(client, TOPIC, [topic.name for topic in topics])
-    add_eligible(client, topics)
+    names = [topic.name for topic in topics]
+    settings = client.run(describe_configs(TOPIC, names))
+    try:
+        topics = client.run(list_with_eligible(names)) if names else []
+    except KafkaError as error:
+        if error.code != errors.UNSUPPORTED_VERSION:
+            raise
     has_filter = any(getattr(args, option.replace("-", "_")) for option in _FILTERS)
     for topic in topics:
         rows = settings.get(topic.name, [])
@@ -191,33 +197,27 @@ def _partition_text(partition: Partition) -> str:
     return "\t".join(f"{name}: {value}" for name, value in cells.items())
 
 
-def _alter(client: ClusterClient, args: argparse.Namespace) -> None:
-    from klamm.cli.topic_requests import add_partitions
-
+def _alter(client: Client, args: argparse.Namespace) -> None:
     count = _number(args, "partitions", "The partitions must be greater than 0")
     assignments = _assignments(args.replica_assignment)
     for topic in _matching(client, args):
         added = [replicas for index, replicas in assignments.items() if index >= len(topic.partitions)]
-        add_partitions(client, topic.name, count, added or None)
+        client.run(add_partitions(topic.name, count, added))
 
 
-def _delete(client: ClusterClient, args: argparse.Namespace) -> None:
-    from klamm.cli.topic_requests import delete_topic
-
+def _delete(client: Client, args: argparse.Namespace) -> None:
     for topic in _matching(client, args):
-        delete_topic(client, topic.name)
+        client.run(delete_topics([topic.name]))
 
 
 _RUN: Final = {"list": _list, "describe": _describe, "create": _create, "alter": _alter, "delete": _delete}
 
 
-def _matching(client: ClusterClient, args: argparse.Namespace, *, is_required: bool = True) -> list[Topic]:
+def _matching(client: Client, args: argparse.Namespace, *, is_required: bool = True) -> list[Topic]:
     """The topics that the options select."""
-    from klamm.cli.topic_requests import list_topics
-
-    topics = [topic for topic in list_topics(client) if not (args.exclude_internal and topic.is_internal)]
+    topics = [topic for topic in client.run(list_topics()) if not (args.exclude_internal and topic.is_internal)]
     if args.topic_id is not None:
-        found = [topic for topic in topics if topic.topic_id == args.topic_id]
+        selected = [topic for topic in topics if topic.topic_id == args.topic_id]
         what = f"TopicId '{args.topic_id}'"
     elif args.topic is not None:
         # Kafka accepts a list with commas, and quotes that a shell left in place.
@@ -225,13 +225,13 @@ def _matching(client: ClusterClient, args: argparse.Namespace, *, is_required: b
             pattern = re.compile(args.topic.replace(" ", "").strip("\"'").replace(",", "|"))
         except re.error:
             raise ToolError(f"{args.topic} is an invalid regex.") from None
-        found = [topic for topic in topics if pattern.fullmatch(topic.name)]
+        selected = [topic for topic in topics if pattern.fullmatch(topic.name)]
         what = f"Topic '{args.topic}'"
     else:
         return topics
-    if not found and is_required and not args.if_exists:
+    if not selected and is_required and not args.if_exists:
         raise ToolError(f"{what} does not exist as expected")
-    return found
+    return selected
 
 
 def _number(args: argparse.Namespace, option: str, message: str, largest: int = (1 << 31) - 1) -> int:

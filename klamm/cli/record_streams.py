@@ -1,0 +1,125 @@
+"""Records from the standard input and to the standard output, for klamm's commands and for Kafka's console tools."""
+
+from __future__ import annotations
+
+import re
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.kproto.errors import KafkaError
+
+if TYPE_CHECKING:
+    from klamm.client.blocking import Client
+    from klamm.client.consumer import Consumer
+    from klamm.client.producing import Appended, NewRecord, Producer
+    from klamm.client.reading import Consumed
+
+_READ_BYTES: Final = 256 * 1024
+_WAIT_MS: Final = 500
+
+
+def input_chunks() -> Iterator[bytes]:
+    """The standard input, as much at once as there is."""
+    stream: Any = sys.stdin.buffer
+    return iter(lambda: stream.read1(_READ_BYTES), b"")
+
+
+def split_lines(chunks: Iterable[bytes], line_end: bytes = rb"\r?\n") -> Iterator[list[bytes]]:
+    """The lines that each chunk completes. The last line needs no end."""
+    rest: list[bytes] = []
+    for chunk in chunks:
+        rest.append(chunk)
+        if re.search(line_end, chunk):
+            *lines, last = re.split(line_end, b"".join(rest))
+            rest = [last]
+            yield lines
+    if last := b"".join(rest):
+        yield [last.removesuffix(b"\r")]
+
+
+def produce_lines(
+    client: Client, producer: Producer, lines: Iterable[list[bytes]], parse: Callable[[bytes, int], NewRecord | None]
+) -> Iterator[Appended]:
+    """Produce what `parse` returns for each line and its number.
+
+    Ends with the first error of `parse`, after the lines before it were produced, or with KafkaError for a record.
+    """
+    number = 0
+    for part in lines:
+        records: dict[int, NewRecord] = {}
+        invalid = None
+        try:
+            for line in part:
+                if (record := parse(line, number := number + 1)) is not None:
+                    records[number] = record
+        except ValueError as error:
+            invalid = error
+        results = client.run(producer.produce(list(records.values()), time.time_ns() // 1_000_000))
+        for line_number, result in zip(records, results, strict=True):
+            if isinstance(result, KafkaError):
+                raise KafkaError(result.code, f"line {line_number}: {result.message}")
+            yield result
+        if invalid is not None:
+            raise invalid
+
+
+class RecordPrinter:
+    """Prints the records of a consumer. Its group commits only what was written. `count`: the printed records."""
+
+    def __init__(self, text: Callable[[Consumed], bytes], limit: int | None, idle_s: float | None) -> None:
+        """It ends after `limit` records, or when there was none for `idle_s`."""
+        self.count = 0
+        self._text, self._limit, self._idle_s = text, limit, idle_s
+        self._signal = 0
+        self._is_writing = False
+
+    def run(self, client: Client, consumer: Consumer, progress: Callable[[int], None] | None = None) -> int:
+        """Print until the consumer or a limit ends, or a signal comes. Returns the exit status."""
+        is_main = threading.current_thread() is threading.main_thread()
+        numbers = (signal.SIGINT, signal.SIGTERM) if is_main else ()
+        handlers = {number: signal.signal(number, self._interrupt) for number in numbers}
+        try:
+            with suppress(KeyboardInterrupt):
+                self._print(client, consumer, progress)
+        except BaseException:
+            client.retry_s = 0  # the cluster may be gone, and the first error is the one to report
+            with suppress(KafkaError):
+                client.run(consumer.close())
+            raise
+        else:
+            client.run(consumer.close())
+        finally:
+            for number, handler in handlers.items():
+                signal.signal(number, handler)
+        return 128 + self._signal if self._signal else 0
+
+    def _interrupt(self, number: int, _frame: object) -> None:
+        """The first signal lets a write finish, so that its records are committed."""
+        is_deferred, self._signal = self._is_writing and not self._signal, number
+        if not is_deferred:
+            raise KeyboardInterrupt
+
+    def _print(self, client: Client, consumer: Consumer, progress: Callable[[int], None] | None) -> None:
+        output, last_s = sys.stdout.buffer, None
+        while not self._signal and self.count != self._limit and not consumer.is_done:
+            limit = None if self._limit is None else self._limit - self.count
+            wait_ms = _WAIT_MS if self._idle_s is None else min(_WAIT_MS, int(self._idle_s * 1000) + 1)
+            records = client.run(consumer.poll(time.monotonic() * 1000, wait_ms, limit))
+            self._is_writing = True
+            for consumed in records:
+                output.write(self._text(consumed))
+                self.count += 1
+            output.flush()
+            consumer.mark_processed()
+            self._is_writing = False
+            if progress is not None:
+                progress(len(records))
+            if records or last_s is None:  # the time to join a group does not count
+                last_s = time.monotonic()
+            elif self._idle_s is not None and time.monotonic() - last_s >= self._idle_s:
+                return
