@@ -59,7 +59,7 @@ class ConsoleApi:
         self._steps = Scope(broker.runtime.steps)
         self.cluster = cluster = Cluster(broker)
         self._reader, self._schemas = BatchReader(broker.runtime), Schemas(registry, broker.runtime)
-        self._observer = RequestObserver(broker.listeners, broker.metadata, broker.clock)
+        self._observer = RequestObserver(broker)
         self._topics = topics = Topics(cluster)
         groups, connections = Groups(cluster), Connections(broker, self._observer, peers)
         self._records = Records(cluster, self._reader, self._schemas)

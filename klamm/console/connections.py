@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlencode
 
-from klamm.console.request_observer import WaitingRequest, decode_request
 from klamm.coordinators.groups.waiting_members import WaitingGroup, waiting_groups
 from klamm.kproto import apis
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -17,6 +16,7 @@ if TYPE_CHECKING:
     from klamm.console.request_observer import RequestObserver
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
+    from klamm.server.network.call import Call
     from klamm.server.network.connection import Connection
 
 Json = dict[str, Any]
@@ -81,10 +81,10 @@ class Connections:
         idle_ms = self._broker.clock.monotonic_ms() - connection.active_s * 1000
         waiting = []
         for api_key in connection.waiting_apis:
-            known = next((request for request in seen if request.api_key == api_key), None)
+            known = next((call for call in seen if call.context.api_key == api_key), None)
             if known is not None:
                 seen.remove(known)
-            since_ms = idle_ms if known is None else self._broker.clock.monotonic_ms() - known.since_ms
+            since_ms = idle_ms if known is None else self._broker.clock.monotonic_ms() - known.began_ms
             api = apis.APIS.get(api_key)
             what = self._reason(api_key, known, connection, groups)
             waiting.append({"api": "?" if api is None else api.name, "ms": max(round(since_ms), 0), "what": what})
@@ -113,13 +113,11 @@ class Connections:
 
     # -- reasons
 
-    def _reason(
-        self, api_key: int, known: WaitingRequest | None, connection: Connection, groups: list[WaitingGroup]
-    ) -> str:
+    def _reason(self, api_key: int, known: Call | None, connection: Connection, groups: list[WaitingGroup]) -> str:
         """What a request waits for; empty if that is not known."""
         if api_key in (apis.JOIN_GROUP, apis.SYNC_GROUP):
             return _group_reason(api_key, connection, groups)
-        request = None if known is None or known.frame is None else decode_request(known.frame)
+        request: Any = None if known is None else known.request
         if api_key == apis.FETCH and request is not None:
             count = self._broker.fetch_sessions.partition_count(request.session_id)
             count = count or sum(len(topic.partitions) for topic in request.topics)

@@ -12,6 +12,7 @@ from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 
 if TYPE_CHECKING:
     from klamm.faults.rules import Rule
+    from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
     from klamm.runtime.entropy import Entropy
 
@@ -49,6 +50,11 @@ class RuleSet:
         self._names = names
         self._fetched: dict[int, Topics] = {}
         """Connection -> the topics of its fetch session."""
+
+    def may_match(self, context: RequestContext) -> bool:
+        """Whether any rule can match a request with this header."""
+        header = context.api_key, context.api_version, context.client_id, context.connection_id
+        return any(rule.matches_header(*header) for rule in self.rules)
 
     def select(self, connection_id: int, request: MatchedRequest) -> Rule | None:
         """The rule that applies to a request."""

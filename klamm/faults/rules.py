@@ -131,6 +131,13 @@ class Rule:
         self.applied += applies
         return applies
 
+    def check_for_broker(self) -> None:
+        """Raises RuleError if only the proxy can apply the rule."""
+        if self.do == HOLD:
+            raise RuleError("do=hold needs klamm proxy, which can release what it holds; a broker has do=delay")
+        if self.side == REQUEST and self.do in (CUT, GARBLE):
+            raise RuleError(f"do={self.do} with side=request needs klamm proxy: a broker gets whole requests")
+
     @property
     def withholds_request(self) -> bool:
         """Whether the server never gets the request."""

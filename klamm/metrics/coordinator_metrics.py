@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final
 from klamm.coordinators.groups.offsets.group_offsets import OffsetReader
 from klamm.metrics.page import Sample, labels
 from klamm.runtime.steps import Work, in_parts, waited
-from klamm.server.network.transaction_channels import TransactionChannels
 from klamm.server.shares.end_offsets import end_offsets
 
 if TYPE_CHECKING:
@@ -101,8 +100,7 @@ class CoordinatorMetrics:
             yield
         if elsewhere := partitions - ends.keys():
             broker = self._broker
-            channels = TransactionChannels(broker, broker.channels)
-            found = yield from end_offsets(channels, lambda: broker.metadata.image, elsewhere, _TIMEOUT_MS)
+            found = yield from end_offsets(broker.brokers, lambda: broker.metadata.image, elsewhere, _TIMEOUT_MS)
             ends.update((key, row.offset) for key, row in found.items() if not row.error_code)
         return ends
 

@@ -7,28 +7,24 @@ one does not become slower. The number of requests is always exact.
 from __future__ import annotations
 
 from collections import deque
-from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors
 from klamm.kproto.apis import APIS, FETCH
-from klamm.kproto.errors import ProtocolError
 from klamm.kproto.schema import Struct
-from klamm.runtime.reply import Reply
 from klamm.server.network.request_counts import is_follower
 
 if TYPE_CHECKING:
-    from klamm.runtime.clock import Clock, Timer
-    from klamm.server.network.connection import Connection
-    from klamm.server.network.listener import Listener
-    from klamm.server.network.node_listeners import NodeListeners
-    from klamm.server.network.request_counts import RequestCounts
-    from klamm.server.network.responses import Encoded
+    from klamm.kproto.request import RequestContext
+    from klamm.kproto.schema import Message
+    from klamm.runtime.clock import Timer
+    from klamm.server.broker import Broker
+    from klamm.server.network.call import Call
 
 _PAUSE_MS: Final = 4000.0
 _PER_PERIOD: Final = 100
 _KEPT: Final = 1000
-_SIZE_BYTES: Final = 4
 _CODES_MAX: Final = 64
 """The number of elements whose errors are read in one response."""
 
@@ -54,10 +50,10 @@ class Times:
 
 
 class RequestSamples:
-    """Takes the place of the dispatcher for the first requests of each period."""
+    """An `Observer` of the first requests of each period."""
 
-    def __init__(self, listeners: NodeListeners, counts: RequestCounts, clock: Clock) -> None:
-        self._listeners, self._counts, self._clock = listeners, counts, clock
+    def __init__(self, broker: Broker) -> None:
+        self._broker, self._counts, self._clock = broker, broker.request_counts, broker.clock
         self.times = {name: Times() for name in ("Produce", "FetchConsumer", "FetchFollower")}
         """By request: those that dashboards show, and all others that were made."""
         self.errors: dict[tuple[str, str], int] = {}
@@ -73,13 +69,12 @@ class RequestSamples:
         """Measure the next requests."""
         self._timer = None
         self._left = _PER_PERIOD
-        for listener in self._listeners.all:
-            listener.serve_with(partial(self._serve, listener))
+        self._broker.observe(self, True)
 
     def close(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._leave()
+        self._broker.observe(self, False)
 
     def requests(self) -> dict[str, int]:
         """How many there were since the start, by name."""
@@ -99,49 +94,23 @@ class RequestSamples:
         self._measured.clear()
         self._counted = totals
 
-    def _leave(self) -> None:
-        for listener in self._listeners.all:
-            listener.serve_with(None)
+    def wants(self, context: RequestContext) -> bool:
+        return True
 
-    def _serve(self, listener: Listener, connection: Connection, frame: memoryview) -> Encoded | Reply[Encoded]:
+    def began(self, call: Call) -> None:
         self._left -= 1
         if self._left <= 0 and self._timer is None:
-            self._leave()
+            self._broker.observe(self, False)
             self.settle()
             self._timer = self._clock.call_later(_PAUSE_MS, self.begin)
-        key = int.from_bytes(frame[:2], "big")
-        begun_ms = self._clock.monotonic_ms()
-        response = listener.served_by(connection, frame)
-        local_ms = self._clock.monotonic_ms() - begun_ms
-        if isinstance(response, Reply):
-            response.then(partial(self._responded, connection, key, begun_ms, local_ms))
-        else:
-            self._add(connection, key, local_ms, 0.0, response)
-        return response
 
-    def _responded(
-        self, connection: Connection, key: int, begun_ms: float, local_ms: float, response: Encoded | Exception
-    ) -> None:
-        waited_ms = self._clock.monotonic_ms() - begun_ms - local_ms
-        self._add(connection, key, local_ms, waited_ms, [] if isinstance(response, Exception) else response)
-
-    def _add(self, connection: Connection, key: int, local_ms: float, remote_ms: float, response: Encoded) -> None:
-        header = connection.known_headers.get(key)
-        if header is None:  # a version that is not served
-            return
-        names = request_names(key, by_follower=is_follower(header.context.client_id))
+    def ended(self, call: Call, response: Message | None) -> None:
+        names = request_names(call.context.api_key, by_follower=is_follower(call.context.client_id))
+        local_ms, remote_ms = call.handled_ms - call.began_ms, self._clock.monotonic_ms() - call.handled_ms
         for name in names:
             self.times.setdefault(name, Times()).add(local_ms, remote_ms)
             self._measured[name] = self._measured.get(name, 0) + 1
-        if len(response) != 1:
-            return  # none, or one with many records
-        version = header.version
-        start = 2 * _SIZE_BYTES + (version >= header.route.tagged_from)
-        try:
-            decoded = header.route.response.decode_from(memoryview(response[0]), start, version)[0]
-        except ProtocolError:
-            return  # an ApiVersions response of version 0
-        if code := first_error(decoded):
+        if response is not None and (code := first_error(response)):
             error = errors.name_of(code)
             for name in names:
                 self._failed[name, error] = self._failed.get((name, error), 0) + 1
@@ -158,5 +127,5 @@ def first_error(response: Struct) -> int:
             return int(code)
         for field in struct.__schema__.fields:
             if field.array and field.struct is not None:
-                structs += (getattr(struct, field.name) or ())[:left]
+                structs += (row for row in islice(getattr(struct, field.name) or (), left) if isinstance(row, Struct))
     return errors.NONE

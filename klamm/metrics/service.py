@@ -51,7 +51,7 @@ class MetricsService(HttpService):
         self._steps = Scope(broker.runtime.steps)
         self._rates = Rates(broker.clock)
         self._traffic = TopicTraffic(broker.replicas)
-        self._samples = RequestSamples(broker.listeners, broker.request_counts, broker.clock)
+        self._samples = RequestSamples(broker)
         self._of_broker = BrokerMetrics(broker, self._traffic, self._samples, self._rates)
         self._of_controller = ControllerMetrics(broker, self._rates)
         self._of_process = ProcessMetrics(broker.clock, self._rates)

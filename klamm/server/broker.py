@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+from klamm.server.network.policies import NO_POLICIES
 from klamm.server.network.request_counts import RequestCounts
 
 if TYPE_CHECKING:
@@ -25,9 +26,10 @@ if TYPE_CHECKING:
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.config.settings import Settings
     from klamm.server.fetching.fetch_sessions import FetchSessions
+    from klamm.server.network.broker_channels import BrokerChannels
     from klamm.server.network.controller_channel import ControllerChannel
     from klamm.server.network.node_listeners import NodeListeners
-    from klamm.server.network.policies import Policies
+    from klamm.server.network.policies import Observer, Policies
     from klamm.server.producer_ids import ProducerIds
     from klamm.server.replication.replicas import Replicas
     from klamm.server.replication.transaction_verification import TransactionVerification
@@ -46,6 +48,7 @@ class Broker:
         "_share_states",
         "_shares",
         "_transactions",
+        "brokers",
         "channels",
         "clock",
         "cluster_id",
@@ -91,7 +94,7 @@ class Broker:
     """The registration of this broker; None on a node that is only a controller."""
     listeners: NodeListeners
     policies: Policies | None
-    """Authorization, quotas and faults; None: nothing restricts or disturbs requests."""
+    """Authorization, quotas, faults and observers; None if there are none."""
     replicas: Replicas
     topics: TopicCreation
     streams_topics: StreamsTopics
@@ -115,6 +118,8 @@ class Broker:
     log_dirs: LogDirs
     channels: Channels
     """Connections to other brokers."""
+    brokers: BrokerChannels
+    """Sends requests to any broker by its id, also to this one."""
     runtime: Runtime
     clock: Clock
     """`runtime.clock`: real time."""
@@ -140,6 +145,16 @@ class Broker:
         self.policies = None
         self.is_lenient = False
         self.request_counts = RequestCounts()
+
+    def change_policies(self, **changes: Any) -> None:
+        """Replace some of the policies. Without any, requests are not checked at all."""
+        policies = (self.policies or NO_POLICIES)._replace(**changes)
+        self.policies = None if policies == NO_POLICIES else policies
+
+    def observe(self, observer: Observer, is_on: bool) -> None:
+        """Add or remove an observer of requests."""
+        others = tuple(each for each in (self.policies or NO_POLICIES).observers if each is not observer)
+        self.change_policies(observers=(*others, observer) if is_on else others)
 
     @property
     def transactions(self) -> TransactionCoordinator:

@@ -14,8 +14,8 @@ from klamm.server.broker import Broker
 from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.config.settings import Settings
 from klamm.server.fetching.fetch_sessions import FetchSessions
+from klamm.server.network.broker_channels import BrokerChannels
 from klamm.server.network.controller_channel import ControllerChannel
-from klamm.server.network.transaction_channels import TransactionChannels
 from klamm.server.producer_ids import ProducerIds
 from klamm.server.replication.replicas import Replicas
 from klamm.server.replication.replication_context import ReplicationPorts
@@ -92,7 +92,7 @@ def _add_broker_parts(broker: Broker, channels: Channels) -> None:
     broker.fetch_max_bytes = config.int("fetch.max.bytes")
 
     request_timeout_ms = config.int("request.timeout.ms")
-    brokers = TransactionChannels(broker, channels)
+    brokers = broker.brokers = BrokerChannels(channels, broker.replicas.endpoint, broker)
 
     _add_coordinators(broker, brokers)
     broker.verification = TransactionVerification(
@@ -107,7 +107,7 @@ def _add_broker_parts(broker: Broker, channels: Channels) -> None:
     )
 
 
-def _add_coordinators(broker: Broker, brokers: TransactionChannels) -> None:
+def _add_coordinators(broker: Broker, brokers: BrokerChannels) -> None:
     config, metadata, runtime, entropy = broker.config, broker.metadata, broker.runtime, broker.entropy
 
     def partition_count(topic_name: str, setting: str) -> int:
@@ -149,7 +149,7 @@ def _add_coordinators(broker: Broker, brokers: TransactionChannels) -> None:
             lambda: partition_count(TRANSACTION_STATE_TOPIC, "transaction.state.log.num.partitions"),
             lambda: metadata.image,
             broker.producer_ids.next,
-            lambda broker_id: brokers.open(broker_id, "klamm-transaction-markers", config.int("request.timeout.ms")),
+            lambda broker_id: brokers.open(broker_id, "klamm-node-markers", config.int("request.timeout.ms")),
         )
         return TransactionCoordinator(transaction_settings(config), runtime, ports)
 

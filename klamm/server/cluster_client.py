@@ -16,10 +16,8 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import ANONYMOUS, RequestContext
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scope
-from klamm.server.network.call import Call
-from klamm.server.network.request_counts import RequestCount
-from klamm.server.network.routes import KnownHeader, find_route
-from klamm.server.network.transaction_channels import TransactionChannels
+from klamm.server.network.call import Call, counted_header
+from klamm.server.network.policies import NO_POLICIES
 from klamm.server.quotas.connection_quotas import canonical
 
 if TYPE_CHECKING:
@@ -29,7 +27,6 @@ if TYPE_CHECKING:
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.network.broker_channels import BrokerChannel
-    from klamm.server.network.transaction_channels import LocalChannel
 
 LATEST: Final = -1
 EARLIEST: Final = -2
@@ -47,8 +44,7 @@ class ClusterClient:
     def __init__(self, broker: Broker, client_id: str, timeout_ms: float) -> None:
         self.broker = broker
         self._client_id, self._timeout_ms = client_id, timeout_ms
-        self._channels = TransactionChannels(broker, broker.channels)
-        self._open: dict[int, BrokerChannel | LocalChannel] = {}
+        self._open: dict[int, BrokerChannel] = {}
         self._steps = Scope(broker.runtime.steps)
         self._user: Request | None = None
 
@@ -78,17 +74,18 @@ class ClusterClient:
 
     def _send_for_user(self, broker_id: int, request: Any) -> Work[Message]:
         """A client over its quota waits before its next request. HTTP has no such means, so the response waits."""
-        route = find_route(request.__schema__.key, apis.BROKER)
-        assert route is not None and self._user is not None
+        broker, api = self.broker, apis.APIS[request.__schema__.key]
+        assert self._user is not None
         yield  # so that an error is that of the reply
-        context = context_of(self._user, self._client_id, route.api.key, route.api.high)
+        context = context_of(self._user, self._client_id, api.key, api.high)
+        policies = (broker.policies or NO_POLICIES).of(context)
         topics = getattr(request, "topic_data", ())
         size = sum(len(partition.records) for topic in topics for partition in topic.partition_data)
-        call = Call(self.broker, KnownHeader(route, context, RequestCount(), b"", 0), 0, size)
-        response: Any = yield from call.respond(call.handle_decoded(request, partial(self._send, broker_id)))
-        response = call.throttle(response, None)
-        if response is None:
-            raise KafkaError(errors.REQUEST_TIMED_OUT)
+        handler = None
+        if broker.brokers.local(broker_id) is None:  # that broker has its own fault rules
+            policies, handler = policies._replace(faults=None, observers=()), partial(self._send, broker_id)
+        call = Call(broker, counted_header(broker, context), policies, size)
+        response: Any = yield from call.serve_decoded(request, handler)
         if response.throttle_time_ms:
             yield self.delay(response.throttle_time_ms)
         if code := getattr(response, "error_code", errors.NONE):
@@ -98,7 +95,7 @@ class ClusterClient:
     def _send(self, broker_id: int, request: Message) -> Reply[Message]:
         channel = self._open.get(broker_id)
         if channel is None:
-            channel = self._open[broker_id] = self._channels.open(broker_id, self._client_id, self._timeout_ms)
+            channel = self._open[broker_id] = self.broker.brokers.open(broker_id, self._client_id, self._timeout_ms)
         return channel.send(request)
 
     def ask(self, broker_id: int, request: Message) -> Work[Any]:

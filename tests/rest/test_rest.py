@@ -27,7 +27,7 @@ from klamm.registry.json_text import read_json
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TlsClientNetwork
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
-from klamm.server.network.transaction_channels import TransactionChannels
+from klamm.server.network.broker_channels import BrokerChannels
 from tests.loop_watchdog import LoopWatchdog
 from tests.served_node import ServedNode, served_node
 from tests.server.security.test_sasl_listener import SETTINGS as SASL
@@ -500,7 +500,7 @@ class TestReading:
     async def test_waiting_readers_hold_up_nothing_at_another_broker(
         self, served: ServedNode, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr(TransactionChannels, "open", lambda self, *arguments: self._others.open(*arguments))
+        monkeypatch.setattr(BrokerChannels, "local", lambda *_: None)
         monkeypatch.setattr("klamm.rest.reading._WAIT_MS", 600_000)
         readers = [asyncio.ensure_future(read(served, "partition=0&follow=1&limit=1")) for _ in range(2)]
         await eventually(lambda: sum(len(replica.waiters) for replica in served.node.broker.replicas) == 2)

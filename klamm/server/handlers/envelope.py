@@ -16,8 +16,9 @@ from klamm.kproto.request import RequestContext
 from klamm.kproto.state_files import DefaultPrincipalData
 from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
-from klamm.server.network.call import Call
-from klamm.server.network.routes import KnownHeader, find_route
+from klamm.server.network.call import Call, counted_header
+from klamm.server.network.policies import NO_POLICIES
+from klamm.server.network.routes import find_route
 
 
 def handle(broker: Broker, context: RequestContext, request: EnvelopeRequest) -> Work[EnvelopeResponse]:
@@ -43,14 +44,13 @@ def handle(broker: Broker, context: RequestContext, request: EnvelopeRequest) ->
         is_token=principal.token_authenticated,
         is_forwarded=True,
     )
-    count = broker.request_counts.of(header.api_key, header.api_version, header.client_id)
-    count.requests += 1
-    known = KnownHeader(route, client, count, b"", header.body)
-    call = Call(broker, known, header.correlation_id, len(frame), is_forwarded=True)
+    policies = (broker.policies or NO_POLICIES)._replace(faults=None, observers=()).of(client)
+    known = counted_header(broker, client, apis.CONTROLLER, header.body)
+    call = Call(broker, known, policies, len(frame), header.correlation_id, is_forwarded=True)
     response = yield from call.respond(call.handle(frame))
     if _is_from_no_leader(response):
         raise KafkaError(errors.NOT_CONTROLLER)
-    chunks = yield from call.encode(call.throttle(response, None))
+    chunks = yield from call.encode(response)
     return EnvelopeResponse(response_data=b"".join(chunks)[4:], error_code=errors.NONE)
 
 

@@ -1,4 +1,4 @@
-"""Connections to other brokers by id, over the listener for brokers."""
+"""Connections to brokers by id, over the listener for brokers."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from klamm.client.channel import Channel
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
+from klamm.server.network.call import serve_own
 from klamm.server.service import Service
 
 if TYPE_CHECKING:
@@ -17,18 +18,30 @@ if TYPE_CHECKING:
     from klamm.metadata.image.cluster import Endpoint
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.runtime.clock import Clock
+    from klamm.runtime.steps import Work
+    from klamm.server.broker import Broker
 
 
 class BrokerChannels:
-    """`endpoint(broker_id)` returns the current address of a broker in the metadata, None if it is unknown."""
+    """`endpoint(broker_id)` returns the current address of a broker in the metadata, None if it is unknown.
 
-    def __init__(self, channels: Channels, endpoint: Callable[[int], Endpoint | None]) -> None:
+    Requests to `local`, the broker in this process, need no connection.
+    """
+
+    def __init__(
+        self, channels: Channels, endpoint: Callable[[int], Endpoint | None], local: Broker | None = None
+    ) -> None:
         self.channels = channels
         self.endpoint = endpoint
+        self._local = local
 
     @property
     def clock(self) -> Clock:
         return self.channels.clock
+
+    def local(self, broker_id: int) -> Broker | None:
+        """The broker with that id, if it is the one in this process."""
+        return self._local if self._local is not None and self._local.node_id == broker_id else None
 
     def open(
         self, broker_id: int, client_id: str, request_timeout_ms: float, *, is_negotiating: bool = True
@@ -54,6 +67,8 @@ class BrokerChannel:
         endpoint, channel = self._brokers.endpoint(self._broker_id), self._channel
         if self._is_closed:
             return _failed(errors.NETWORK_EXCEPTION, "the connection is closed")
+        if (local := self._brokers.local(self._broker_id)) is not None:
+            return self._send_here(local, request)
         if endpoint is None:
             return _failed(errors.BROKER_NOT_AVAILABLE, f"broker {self._broker_id} is unknown")
         if channel is None or (channel.host, channel.port) != (endpoint.host, endpoint.port):
@@ -68,6 +83,17 @@ class BrokerChannel:
                 is_negotiating=self._is_negotiating,
             )
         return channel.send(request, version)
+
+    def _send_here(self, broker: Broker, request: Message) -> Reply[Message]:
+        def serve() -> Work[Message]:
+            yield  # the caller may be in the middle of an append
+            if self._is_closed:
+                raise KafkaError(errors.NETWORK_EXCEPTION, "the connection is closed")
+            return (yield from serve_own(broker, self._client_id, request))
+
+        reply = broker.runtime.steps.begin(serve())
+        assert isinstance(reply, Reply)
+        return reply
 
     def close(self) -> None:
         """Close the connection for good; requests without a response fail."""

@@ -1,8 +1,7 @@
-"""One request between its header and the bytes of its response.
+"""The steps of a request: decode, inject faults, authorize, handle or forward, throttle, encode.
 
-`Dispatcher.serve` handles most small requests in one go. A `Call` takes the same steps for those that are long, that
-wait for something, or on which the node's policies decide. The records that users read and write over HTTP enter it
-as decoded requests (`server/cluster_client.py`).
+Every request can take them: those from a socket (`serve`), those in an envelope, and those of this node itself and of
+its HTTP services, which have no frame (`serve_decoded`). `Dispatcher.serve` has a shortcut with the same results.
 """
 
 from __future__ import annotations
@@ -10,16 +9,17 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from klamm.kproto import errors
+from klamm.kproto import apis, errors
 from klamm.kproto.codec import decode_in_steps
-from klamm.kproto.errors import KafkaError
+from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.frame import response_prefix
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
-from klamm.runtime.reply import Reply
 from klamm.server.network.error_responses import error_response_in_steps
-from klamm.server.network.policies import Policies
+from klamm.server.network.policies import NO_POLICIES
 from klamm.server.network.portions import completed, handle_in_portions
-from klamm.server.network.responses import encode_long_response
+from klamm.server.network.responses import decoded_response, encode_long_response
+from klamm.server.network.routes import KnownHeader, find_route
 from klamm.server.quotas.mutations import add_results
 from klamm.server.quotas.quota import Quota
 from klamm.server.quotas.throttle import Usage
@@ -28,34 +28,41 @@ from klamm.server.security.authorizer import Authorization, handle_allowed
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from klamm.faults.fault import Fault
     from klamm.kproto.schema import RecordBytes
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.network.connection import Connection
+    from klamm.server.network.injected_fault import InjectedFault
+    from klamm.server.network.policies import Policies
     from klamm.server.network.responses import Encoded
-    from klamm.server.network.routes import HandlerResult, KnownHeader
+    from klamm.server.network.routes import HandlerResult
 
-_NO_POLICIES = Policies()
+Response = Message | bytes | None
+"""A response, or its encoded body; None if there is none."""
 
 
 class Call:
-    """See the module's docstring. `is_wanted`: False once the client has gone.
+    """One request.
 
-    `is_forwarded`: NOT_CONTROLLER is raised, as the broker that forwards the request then asks another controller.
+    `is_forwarded`: a broker has forwarded it to this controller. NOT_CONTROLLER is then raised, so that the broker
+    sends it to another one.
     """
 
     __slots__ = (
         "_broker",
-        "_context",
         "_correlation_id",
         "_fault",
         "_header",
         "_is_forwarded",
-        "_is_wanted",
+        "_observers",
         "_policies",
         "_refused",
+        "_request_bytes",
         "_usage",
+        "began_ms",
+        "connection",
+        "context",
+        "handled_ms",
         "request",
         "route",
     )
@@ -64,126 +71,204 @@ class Call:
         self,
         broker: Broker,
         header: KnownHeader,
-        correlation_id: int,
-        request_bytes: int,
-        is_wanted: Callable[[], bool] = lambda: True,
+        policies: Policies = NO_POLICIES,
+        request_bytes: int = 0,
+        correlation_id: int = 0,
+        connection: Connection | None = None,
         *,
         is_forwarded: bool = False,
     ) -> None:
-        self._is_forwarded = is_forwarded
-        self._broker, self._header, self._correlation_id, self._is_wanted = broker, header, correlation_id, is_wanted
-        self.route, self._context = header.route, header.context
+        self._broker, self._header, self._policies = broker, header, policies
+        self._request_bytes, self._correlation_id, self._is_forwarded = request_bytes, correlation_id, is_forwarded
+        self.route, self.context, self.connection = header.route, header.context, connection
         self.request: Message | None = None
         """None until it is decoded."""
-        self._policies = broker.policies or _NO_POLICIES
-        self._fault: Fault | None = None
+        self._fault: InjectedFault | None = None
         self._refused: Sequence[Any] = ()
         """The results for topics that a quota refuses."""
-        self._usage = None if self._policies.quotas is None else Usage(broker.clock, request_bytes)
+        self._usage = None if policies.quotas is None else Usage(broker.clock, request_bytes)
+        self._observers = policies.observers and [each for each in policies.observers if each.wants(self.context)]
+        if self._observers:
+            self.began_ms = self.handled_ms = broker.clock.monotonic_ms()
+            """For observers: when the request came, and when the handler was done with it."""
+            for observer in self._observers:
+                observer.began(self)
 
-    # -- the steps, in their order
+    def serve(self, handling: HandlerResult) -> Work[Encoded]:
+        """The chunks to send, after `handle` or for the result of the handler.
+
+        Raises ProtocolError if the connection is to be closed.
+        """
+        chunks = yield from self.encode((yield from self.respond(handling)))
+        return chunks if self._fault is None else (yield from self._fault.on_response_bytes(chunks, self.connection))
+
+    def serve_decoded(self, request: Message, handler: Callable[[Any], HandlerResult] | None = None) -> Work[Message]:
+        """The response to a request without a frame. `handler` gets it in place of the route's.
+
+        Raises KafkaError where a client on a socket would get no response.
+        """
+        self.request = request
+        try:
+            response = yield from self.respond(self._measured(self._apply_policies(request, None, handler)))
+            if self._fault is not None:
+                chunks = yield from self.encode(response)
+                if chunks != (yield from self._fault.on_response_bytes(chunks, None)):
+                    response = None
+        except ProtocolError as error:
+            raise KafkaError(errors.NETWORK_EXCEPTION, str(error)) from None
+        if response is None:
+            raise KafkaError(errors.REQUEST_TIMED_OUT)
+        return (yield from decoded_response(response, self.route, self.context.api_version))
 
     def handle(self, frame: RecordBytes) -> Work[HandlerResult]:
-        """Decode, authorize, and give the request to the handler."""
-        work = self._handle(frame)
-        return work if self._usage is None else self._usage.measured(work)
+        """The first steps. The request has taken effect when this returns, but its response may be pending."""
+        return self._measured(self._handle(frame))
 
-    def handle_decoded(self, request: Message, handler: Callable[[Any], HandlerResult]) -> Work[HandlerResult]:
-        """The same for a request that has no frame. `handler` gets it in place of the route's."""
-        self.request = request
-        work = self._apply_policies(request, handler)
-        return work if self._usage is None else self._usage.measured(work)
-
-    def respond(self, result: HandlerResult) -> Work[Message | bytes | None]:
-        """The response to wait for, or that with the error. Raises ProtocolError if the connection is to be closed."""
+    def respond(self, handling: HandlerResult) -> Work[Response]:
+        """The other steps, but for encoding. Raises ProtocolError if the connection is to be closed."""
+        response: Response = None
         try:
-            response = yield from completed(result)
+            response = self._throttle((yield from self._completed(handling)))
+            if self._observers and response is not None:
+                response = yield from decoded_response(response, self.route, self.context.api_version)
+            return response
+        finally:
+            for observer in self._observers:
+                observer.ended(self, response if isinstance(response, Message) else None)
+
+    # -- up to the handler
+
+    def _measured(self, work: Work[HandlerResult]) -> Work[HandlerResult]:
+        """The controller measures the requests that are forwarded to it."""
+        return work if self._usage is None or self._forwards else self._usage.measured(work)
+
+    @property
+    def _forwards(self) -> bool:
+        return self.route.is_forwarded and not self._is_forwarded
+
+    def _handle(self, frame: RecordBytes) -> Work[HandlerResult]:
+        route, context, broker, policies = self.route, self.context, self._broker, self._policies
+        if policies.faults is None and not self._observers:
+            if self._forwards:
+                return (yield from self._forward(bytes(frame)))
+            small = route.read_small and route.read_small(memoryview(frame), self._header.body_at, context.api_version)
+            if small and (
+                policies.authorizer is None
+                or Authorization(policies.authorizer, broker, route, context).allows_topic(small[0])
+            ):
+                return route.handle_small(broker, context, small)
+        request = yield from self._decode(frame)
+        forwarded = bytes(frame) if self._forwards else None
+        del frame
+        result = yield from self._apply_policies(request, forwarded)
+        if self._observers:
+            self.handled_ms = broker.clock.monotonic_ms()
+        return result
+
+    def _decode(self, frame: RecordBytes) -> Work[Message]:
+        decoded = yield from decode_in_steps(self.route.request, frame, self._header.body_at, self.context.api_version)
+        request: Message = decoded[0]
+        self.request = request
+        return request
+
+    def _apply_policies(
+        self, request: Message, forwarded: bytes | None, handler: Callable[[Any], HandlerResult] | None = None
+    ) -> Work[HandlerResult]:
+        route, context, broker, policies = self.route, self.context, self._broker, self._policies
+        if policies.faults is not None:
+            from klamm.server.network.injected_fault import fault_for
+
+            self._fault = fault_for(policies.faults, broker, context, request)
+            if self._fault is not None and not (yield from self._fault.on_request(self._request_bytes)):
+                return self._fault.own_response
+        if forwarded is not None:
+            return (yield from self._forward(forwarded))
+        handle = handler or partial(route.handle, broker, context)
+        if policies.authorizer is not None:
+            handle = partial(handle_allowed, policies.authorizer, broker, route, context, handle)
+        if self._usage is not None and route.row.quota is Quota.CONTROLLER_MUTATION:
+            assert policies.quotas is not None
+            topics, default_count = broker.metadata.image.topics, broker.config.int("num.partitions")
+            request, self._refused = policies.quotas.admit(context, self._usage, request, topics, default_count)
+        return (yield from handle_in_portions(route, context.api_version, request, handle, self._is_wanted))
+
+    def _is_wanted(self) -> bool:
+        return self.connection is None or self.connection.is_open
+
+    def _forward(self, frame: bytes) -> Work[Response]:
+        """The response of the active controller, which authorizes the request and counts what it changes."""
+        from klamm.server.network.forwarding import forward_frame
+
+        def serve_here() -> Work[Response]:
+            policies = self._policies._replace(faults=None, observers=())
+            call = Call(self._broker, self._header, policies, len(frame), is_forwarded=True)
+            return call.respond(call.handle(frame))
+
+        try:
+            response: Response = yield from forward_frame(self._broker, self.context, frame, serve_here)
+        except KafkaError:
+            yield from self._decode(frame)  # the response with the error lists what the request names
+            raise
+        if self._usage is not None and response is not None:  # it has the controller's throttle time
+            response = yield from decoded_response(response, self.route, self.context.api_version)
+        return response
+
+    # -- after the handler
+
+    def _completed(self, handling: HandlerResult) -> Work[Response]:
+        """The response once it is there, or the one with the error."""
+        version = self.context.api_version
+        try:
+            response: Any = yield from completed(handling)
             if self._refused and response is not None:
                 add_results(response, self._refused)
-            if self._fault is not None:
-                response = yield from self._disturb(self._fault, response)
         except Exception as error:
             if self._is_forwarded and isinstance(error, KafkaError) and error.code == errors.NOT_CONTROLLER:
                 raise
-            version = self._context.api_version
             response = yield from error_response_in_steps(self.route, version, error, self.request)
+        if self._fault is not None and response is not None and self._fault.changes_response:
+            response = self._fault.with_error((yield from decoded_response(response, self.route, version)))
         return response  # type: ignore[no-any-return]
 
-    def throttle(self, response: Message | bytes | None, connection: Connection | None) -> Message | bytes | None:
+    def _throttle(self, response: Response) -> Response:
         """Throttle a client that exceeds a quota: set the throttle time in the response, and pause the connection."""
         quotas, usage, quota = self._policies.quotas, self._usage, self.route.row.quota
         if quotas is None or usage is None or quota is Quota.EXEMPT:
             return response
         usage.request, usage.response = self.request, response
-        if not self._is_counted_here:
+        if self._forwards and self.connection is not None:
             quota = Quota.REQUEST  # the controller has counted the rest, and its throttle time is in the response
-        throttle_ms = max(quotas.throttle_ms(quota, self._context, usage), getattr(response, "throttle_time_ms", 0))
+        throttle_ms = max(quotas.throttle_ms(quota, self.context, usage), getattr(response, "throttle_time_ms", 0))
         if throttle_ms > 0:
             if isinstance(response, bytes):
-                response = self.route.response.decode(response, self._context.api_version)
+                response = self.route.response.decode(response, self.context.api_version)
             if response is not None and hasattr(response, "throttle_time_ms"):
                 response.throttle_time_ms = throttle_ms
-            if connection is not None:
-                connection.mute(self._broker.clock, throttle_ms)
+            if self.connection is not None:
+                self.connection.mute(self._broker.clock, throttle_ms)
         return response
 
-    def encode(self, response: Message | bytes | None) -> Work[Encoded]:
-        """The chunks to send; none for a request without response."""
+    def encode(self, response: Response) -> Work[Encoded]:
+        """The chunks to send; none for a request without a response."""
         if response is None:
             return []
-        version = self._context.api_version
+        version = self.context.api_version
         if isinstance(response, bytes):
             return [response_prefix(len(response), self._correlation_id, version >= self.route.tagged_from) + response]
         return (yield from encode_long_response(response, self.route, version, self._correlation_id, self.request))
 
-    # -- parts of them
 
-    def _handle(self, frame: RecordBytes) -> Work[HandlerResult]:
-        route, context, broker, (authorizer, _, faults) = self.route, self._context, self._broker, self._policies
-        if route.read_small is not None and faults is None:
-            small = route.read_small(memoryview(frame), self._header.body_at, context.api_version)
-            if small is not None and (
-                authorizer is None or Authorization(authorizer, broker, route, context).allows_topic(small[0])
-            ):
-                return route.handle_small(broker, context, small)
-        request = yield from self.decode(frame)
-        del frame
-        return (yield from self._apply_policies(request, partial(route.handle, broker, context)))
+def counted_header(broker: Broker, context: RequestContext, kind: int = apis.BROKER, body_at: int = 0) -> KnownHeader:
+    """The header of a request that does not come from a connection. The request is counted."""
+    route = find_route(context.api_key, kind)
+    assert route is not None
+    count = broker.request_counts.of(context.api_key, context.api_version, context.client_id)
+    count.requests += 1
+    return KnownHeader(route, context, count, b"", body_at)
 
-    def _apply_policies(self, request: Message, handle: Callable[[Any], HandlerResult]) -> Work[HandlerResult]:
-        route, context, (authorizer, _, faults) = self.route, self._context, self._policies
-        self._fault = None if faults is None else faults.choose(context, request)
-        if self._fault is not None and not self._fault.is_handled:
-            return None
-        if authorizer is not None:
-            handle = partial(handle_allowed, authorizer, self._broker, route, context, handle)
-        if self._usage is not None and route.row.quota is Quota.CONTROLLER_MUTATION and self._is_counted_here:
-            request = self._admitted(self._usage, request)
-        return (yield from handle_in_portions(route, context.api_version, request, handle, self._is_wanted))
 
-    @property
-    def _is_counted_here(self) -> bool:
-        """The controller counts the changes of forwarded requests."""
-        return self._is_forwarded or not self.route.is_forwarded
-
-    def _admitted(self, usage: Usage, request: Message) -> Message:
-        """The request as far as the client's quota allows it."""
-        quotas, broker = self._policies.quotas, self._broker
-        assert quotas is not None
-        topics, default_count = broker.metadata.image.topics, broker.config.int("num.partitions")
-        admitted, self._refused = quotas.admit(self._context, usage, request, topics, default_count)
-        return admitted
-
-    def decode(self, frame: RecordBytes) -> Work[Message]:
-        version = self._context.api_version
-        decoded = yield from decode_in_steps(self.route.request, frame, self._header.body_at, version)
-        request: Message = decoded[0]
-        self.request = request
-        return request
-
-    def _disturb(self, fault: Fault, response: Message | bytes | None) -> Work[Message | bytes | None]:
-        if fault.delay_ms:
-            delay: Reply[None] = Reply()
-            self._broker.clock.call_later(fault.delay_ms, partial(delay.resolve, None))
-            yield delay
-        return None if fault.is_dropped else fault.response or response
+def serve_own(broker: Broker, client_id: str, request: Message) -> Work[Message]:
+    """The response to a request of a broker to itself. No policy applies to it."""
+    api = apis.APIS[request.__schema__.key]
+    context = RequestContext(api.key, api.high, client_id, "", "", connection_id=-1)
+    return Call(broker, counted_header(broker, context)).serve_decoded(request)

@@ -16,6 +16,7 @@ from klamm.runtime.steps import Scope, resumed
 from klamm.server.network.address_hint import LOOKUPS
 from klamm.server.network.call import Call
 from klamm.server.network.error_responses import error_response
+from klamm.server.network.policies import NO_POLICIES
 from klamm.server.network.responses import encode_response
 from klamm.server.network.routes import KnownHeader, Route, find_route
 from klamm.server.security.authorizer import Authorization
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
     from klamm.server.network.policies import Policies
     from klamm.server.network.reached_address import ReachedAddresses
     from klamm.server.network.responses import Encoded
-    from klamm.server.network.routes import HandlerResult
+    from klamm.server.network.routes import HandlerResult, SmallRequest
 
 _API_VERSIONS: Final = apis.APIS[apis.API_VERSIONS]
 GREETING_BYTES_MAX: Final = 512
@@ -72,14 +73,17 @@ class Dispatcher:
 
     def disconnected(self, connection: Connection) -> None:
         """A connection is closed."""
+        policies = self._broker.policies
+        if policies is not None and policies.faults is not None:
+            policies.faults.forget_connection(connection.id)
         if self._broker.has_shares:
             self._broker.shares.disconnected(self.listener_name, connection.id)
 
     def serve(self, connection: Connection, frame: memoryview) -> Encoded | Reply[Encoded]:
         """Serve one request. Raises ProtocolError if, as in Kafka, the connection is to be closed.
 
-        The steps are: version, session, route, decode, authorize, handler, throttle, encode. Small requests take them
-        here. A `Call` takes them for large ones, and for those that policies restrict or disturb.
+        A `Call` takes the steps of a request. This is a shortcut for small requests that no policy concerns; it leaves
+        all others to a `Call` before they have any effect.
         """
         key, version, correlation_id = read_api(frame)
         header = connection.known_headers.get(key)
@@ -90,15 +94,12 @@ class Dispatcher:
             header = self._session(connection, route, frame)
         header.count.requests += 1
         route = header.route
-        if route.is_forwarded:
-            return self._forward(connection, header, frame, correlation_id)
         is_in_turn = route.is_pipelined and connection.id in self._produces
-        if is_in_turn or len(frame) > route.small_frame_bytes:
-            return self._serve_in_steps(connection, header, frame, correlation_id)
+        if is_in_turn or len(frame) > route.small_frame_bytes or route.is_forwarded:
+            return self._call(connection, header, frame, correlation_id)
         small = None if route.read_small is None else route.read_small(frame, header.body_at, version)
-        policies = self._broker.policies
-        if policies is not None and (small is None or not self._allows(policies, header, small[0])):
-            return self._serve_in_steps(connection, header, frame, correlation_id)
+        if self._broker.policies is not None and not self._allows(header, small):
+            return self._call(connection, header, frame, correlation_id)
         request: Message | None = None
         try:
             if small is not None:
@@ -126,20 +127,33 @@ class Dispatcher:
                     return encode_response(result, version, correlation_id, version >= route.tagged_from)
         elif route.has_short_responses and isinstance(result, Reply):
             return _encoded_later(result, route, version, correlation_id)
-        call = Call(self._broker, header, correlation_id, len(frame))
+        call = Call(self._broker, header, correlation_id=correlation_id)
         call.request = request
-        return self._steps.begin(_finish(call, result, connection))
+        return self._steps.begin(call.serve(result))
 
-    # -- steps
+    def _policies(self, header: KnownHeader) -> Policies:
+        """Those that concern the requests with this header. They are selected again when the node's change."""
+        policies = self._broker.policies or NO_POLICIES
+        if header.node_policies is not policies:
+            header.node_policies = policies
+            header.policies = (policies if self._kind == apis.BROKER else policies._replace(faults=None)).of(
+                header.context
+            )
+        return header.policies
 
-    def _allows(self, policies: Policies, header: KnownHeader, topic: str | bytes | None) -> bool:
-        """Whether the policies leave a small request for one topic as it is."""
-        broker, (authorizer, quotas, faults) = self._broker, policies
-        if authorizer is None or quotas is not None or faults is not None:
+    def _allows(self, header: KnownHeader, small: SmallRequest | None) -> bool:
+        """Whether the policies leave a request as it is. ACLs can only be checked here for one that names one topic."""
+        broker, (authorizer, quotas, faults, observers) = self._broker, self._policies(header)
+        if quotas is not None or faults is not None:
             return False
-        decision = topic, broker.metadata.image.offset
+        for observer in observers:
+            if observer.wants(header.context):
+                return False
+        if authorizer is None or small is None:
+            return authorizer is None
+        decision = small[0], broker.metadata.image.offset
         if header.allowed != decision:
-            if not Authorization(authorizer, broker, header.route, header.context).allows_topic(topic):
+            if not Authorization(authorizer, broker, header.route, header.context).allows_topic(small[0]):
                 return False
             header.allowed = decision
         return True
@@ -185,27 +199,17 @@ class Dispatcher:
         header = connection.known_headers[key] = KnownHeader(route, context, count, bytes(frame[8:body_at]), body_at)
         return header
 
-    def _forward(
-        self, connection: Connection, header: KnownHeader, frame: memoryview, correlation_id: int
-    ) -> Reply[Encoded]:
-        """Have the active controller respond."""
-        from klamm.server.network.forwarding import ForwardedCall
-
-        return ForwardedCall(self._broker, self._steps, header, bytes(frame), correlation_id, connection).send()
-
-    # -- requests that take time
-
-    def _serve_in_steps(
+    def _call(
         self, connection: Connection, header: KnownHeader, frame: memoryview, correlation_id: int
     ) -> Encoded | Reply[Encoded]:
-        call = Call(self._broker, header, correlation_id, len(frame), lambda: connection.is_open)
+        call = Call(self._broker, header, self._policies(header), len(frame), correlation_id, connection)
         body: RecordBytes = frame
         if len(frame) <= SCRATCH_BYTES:  # the buffer is used for the next frames; the log writes offsets into batches
             body = memoryview(bytearray(frame)) if header.route.is_pipelined else bytes(frame)
         work = call.handle(body)
         if header.route.is_pipelined:
             work = self._in_turn(connection.id, work)
-        return self._steps.begin(_finish(call, work, connection))
+        return self._steps.begin(call.serve(work))
 
     def _in_turn(self, connection_id: int, work: Work[HandlerResult]) -> Work[HandlerResult]:
         """Do `work` once the Produce request before it has taken effect: the order of a producer's batches counts."""
@@ -220,11 +224,6 @@ class Dispatcher:
             if self._produces.get(connection_id) is has_effect:
                 del self._produces[connection_id]
             has_effect.resolve(None)
-
-
-def _finish(call: Call, result: HandlerResult, connection: Connection) -> Work[Encoded]:
-    response = yield from call.respond(result)
-    return (yield from call.encode(call.throttle(response, connection)))
 
 
 def _encoded_later(reply: Reply[Message | None], route: Route, version: int, correlation_id: int) -> Reply[Encoded]:

@@ -41,20 +41,6 @@ class Server(Protocol):
     def disconnected(self, connection: Connection) -> None: ...
 
 
-class Serve(Protocol):
-    """Serves one request of a connection."""
-
-    def __call__(self, connection: Connection, frame: memoryview) -> Encoded | Reply[Encoded]: ...
-
-
-class Observer(Protocol):
-    """Sees all requests while someone looks at them."""
-
-    def around(self, serve: Serve) -> Serve:
-        """A function that serves requests with `serve`."""
-        ...
-
-
 class Limits(NamedTuple):
     """`socket.request.max.bytes` and `connections.max.idle.ms` (0 or less: no limit)."""
 
@@ -85,8 +71,7 @@ class Listener:
         self.scratch = memoryview(bytearray(SCRATCH_BYTES))
         self.spares = SpareBuffers()
         self.read_done = read_done
-        self.served_by: Serve = server.serve
-        self.serve: Serve = self.served_by
+        self.serve = server.serve
         self.name = server.listener_name
         self._quotas = quotas or ConnectionQuotas(clock)
         self._connections: dict[int, Connection] = {}
@@ -111,13 +96,6 @@ class Listener:
         """Accept connections. Raises OSError."""
         assert self._listening is not None
         await self._listening.serve()
-
-    def observe(self, observer: Observer | None) -> None:
-        """Pass requests through an observer; None: no longer. Without one this costs nothing."""
-        is_direct = self.serve is self.served_by
-        self.served_by = self._server.serve if observer is None else observer.around(self._server.serve)
-        if is_direct:
-            self.serve = self.served_by
 
     # -- connections --
 
@@ -184,10 +162,6 @@ class Listener:
     def accepted_count(self) -> int:
         """All connections since the start."""
         return self._next_id
-
-    def serve_with(self, serve: Serve | None) -> None:
-        """Pass requests to `serve`, which can pass them on to `served_by`. None: directly to that again."""
-        self.serve = serve or self.served_by
 
     def is_turn_over(self) -> bool:
         now_ms = self._clock.monotonic_ms()

@@ -20,7 +20,7 @@ from klamm.server.config.node_settings import has_other_machines
 from klamm.server.config.values import ConfigError
 from klamm.server.network.address_hint import AddressHint
 from klamm.server.network.dispatch import Dispatcher
-from klamm.server.network.listener import Limits, Listener, Observer, Server
+from klamm.server.network.listener import Limits, Listener, Server
 from klamm.server.network.memory import RequestMemory
 from klamm.server.network.reached_address import ReachedAddresses, port_mapping_sources
 from klamm.server.quotas.connection_limits import connection_limits
@@ -72,7 +72,6 @@ class NodeListeners:
         self._brokers: dict[ConfiguredEndpoint, Listener] = {}
         self._guards: dict[str, Guard | None] = {}
         self._is_admitting = False
-        self._observer: Observer | None = None
         self._changing: asyncio.Task[None] | None = None
         self._configured: tuple[ConfiguredEndpoint, ...] = config.listeners.broker
         self._outdated: dict[str, ConfiguredEndpoint | None] | None = None
@@ -94,7 +93,7 @@ class NodeListeners:
             guard = guard_of(self._broker, endpoint)
             server = guard.around(server)
         self._guards[endpoint.name] = guard
-        listener = Listener(
+        return Listener(
             server,
             self._network,
             self._broker.clock,
@@ -104,17 +103,8 @@ class NodeListeners:
             self._quotas if is_for_clients else self._controller_quotas,
             tls=None if guard is None or guard.tls is None else guard.tls.context,
         )
-        if is_for_clients:
-            listener.observe(self._observer)
-        return listener
 
     # -- for those who look at it --
-
-    def observe(self, observer: Observer | None) -> None:
-        """Pass the requests of all clients through an observer; None: no longer."""
-        self._observer = observer
-        for listener in self._brokers.values():
-            listener.observe(observer)
 
     def connections(self) -> list[tuple[str, Connection]]:
         """Those of clients and other brokers, with the names of their listeners."""

@@ -7,6 +7,8 @@ from typing import Final
 
 _FETCHER: Final = re.compile(r"broker-\d+-fetcher-\d+")
 """The client id of a follower, in Kafka as well."""
+_OTHER_WORK: Final = "klamm-node-"
+"""How the client ids of a node's other requests to brokers begin."""
 
 
 class RequestCount:
@@ -31,3 +33,7 @@ class RequestCounts:
 
 def is_follower(client_id: str | None) -> bool:
     return client_id is not None and _FETCHER.fullmatch(client_id) is not None
+
+
+def is_node(client_id: str | None) -> bool:
+    return client_id is not None and (client_id.startswith(_OTHER_WORK) or is_follower(client_id))

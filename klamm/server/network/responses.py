@@ -6,7 +6,7 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
-from klamm.kproto.codec import encode_in_steps
+from klamm.kproto.codec import decode_in_steps, encode_in_steps
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.frame import response_prefix
 from klamm.kproto.schema import Message, RecordBytes
@@ -69,6 +69,18 @@ def _encode(response: Message, route: Route, version: int, correlation_id: int) 
     chunks += _joined(parts)
     chunks[0] = response_prefix(size, correlation_id, version >= route.tagged_from)
     return [b"".join(chunks)] if size < _JOIN_BELOW_BYTES else chunks
+
+
+def decoded_response(response: Message | bytes, route: Route, version: int) -> Work[Message]:
+    """The response as a client reads it. Handlers may have encoded it, or the elements of its arrays."""
+    if isinstance(response, Message):
+        arrays = (getattr(response, field.name) for field in response.__schema__.fields if field.array and field.struct)
+        if all(rows is None or (type(rows) is list and bytes not in map(type, rows)) for rows in arrays):
+            return response
+        parts: list[RecordBytes] = []
+        yield from encode_in_steps(response, parts, version)
+        response = b"".join(parts)
+    return (yield from decode_in_steps(route.response, response, 0, version))[0]  # type: ignore[no-any-return]
 
 
 def too_large() -> KafkaError:

@@ -16,6 +16,7 @@ from klamm.kproto.frame import SCRATCH_BYTES
 from klamm.kproto.schema import Message, Struct
 from klamm.runtime.reply import Reply
 from klamm.server.network.api_table import SMALL_FRAME_BYTES, Responder, Row, find_row
+from klamm.server.network.policies import NO_POLICIES
 from klamm.system.descriptors import DESCRIPTORS
 
 if TYPE_CHECKING:
@@ -110,11 +111,12 @@ class Route:
 class KnownHeader:
     """A request header with its route and context. Requests that differ only in the correlation id share it.
 
-    `data` is the header after that id, up to `body_at`. `allowed` is the topic of the last small request that was
-    authorized, and the offset of the metadata with the rules.
+    `data` is the header after that id, up to `body_at`. `policies` is the part of `node_policies` that concerns these
+    requests. `allowed` is the topic of the last small request that was authorized, and the offset of the metadata with
+    the ACLs.
     """
 
-    __slots__ = ("allowed", "body_at", "context", "count", "data", "route", "version")
+    __slots__ = ("allowed", "body_at", "context", "count", "data", "node_policies", "policies", "route", "version")
 
     def __init__(self, route: Route, context: RequestContext, count: RequestCount, data: bytes, body_at: int) -> None:
         self.route = route
@@ -123,6 +125,7 @@ class KnownHeader:
         self.version = context.api_version
         self.data = data
         self.body_at = body_at
+        self.node_policies = self.policies = NO_POLICIES
         self.allowed: tuple[str | bytes | None, int] | None = None
 
 

@@ -74,6 +74,10 @@ class MetadataQuotas:
         self._rates: dict[tuple[str, _Client], Rate] = {}
         self._buckets: dict[_Client, TokenBucket] = {}
 
+    def limits(self, context: RequestContext) -> bool:
+        user, client_id = context.principal.partition(":")[2], context.client_id or ""
+        return any(limit_of(self._limits(), key, user, client_id) for key in KEYS)
+
     def throttle_ms(self, quota: Quota, context: RequestContext, usage: Usage) -> int:
         if quota is Quota.FETCH and _is_from_follower(usage.request):
             return 0

@@ -1,11 +1,10 @@
-"""Applies client quotas while there are any. Without them, requests take the short way."""
+"""Applies client quotas while there are any. The requests of clients without a quota take the shortcut."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from klamm.metadata.image.client_quotas import IP
-from klamm.server.network.policies import Policies
 from klamm.server.service import Service
 
 if TYPE_CHECKING:
@@ -31,10 +30,7 @@ class ClientQuotaService(Service):
         broker = self._broker
         # Those of addresses only limit new connections.
         has_quotas = any(kind != IP for entity in image.client_quotas for kind, _ in entity)
-        if not has_quotas and broker.policies is None:
-            return
-        policies = (broker.policies or Policies())._replace(quotas=self._new() if has_quotas else None)
-        broker.policies = None if policies == Policies() else policies
+        broker.change_policies(quotas=self._new() if has_quotas else None)
 
     def _new(self) -> MetadataQuotas:
         """The rates are kept when quotas change."""

@@ -54,6 +54,10 @@ class Usage:
 class ClientQuotas(Protocol):
     """The quotas of a broker's clients."""
 
+    def limits(self, context: RequestContext) -> bool:
+        """Whether the client has any quota."""
+        ...
+
     def throttle_ms(self, quota: Quota, context: RequestContext, usage: Usage) -> int:
         """Count what a request has used; returns for how long its client must not send another one."""
         ...

@@ -23,13 +23,12 @@ from klamm.runtime.reply import Reply
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.metadata.image.image import MetadataImage
-    from klamm.server.network.broker_channels import BrokerChannel
-    from klamm.server.network.transaction_channels import LocalChannel, TransactionChannels
+    from klamm.server.network.broker_channels import BrokerChannel, BrokerChannels
 
 log = logging.getLogger(__name__)
 
 TRANSACTION_STATE_TOPIC: Final = "__transaction_state"
-_CLIENT_ID: Final = "klamm-transactions"
+_CLIENT_ID: Final = "klamm-node-transactions"
 
 
 class Operation(Enum):
@@ -77,7 +76,7 @@ _Transactions = dict[str, _Transaction]
 class _Coordinator:
     """One broker that coordinates transactions."""
 
-    def __init__(self, channel: BrokerChannel | LocalChannel) -> None:
+    def __init__(self, channel: BrokerChannel) -> None:
         self.channel = channel
         self.unsent: _Transactions = {}
         self.is_busy = False
@@ -88,7 +87,7 @@ class TransactionPartitions:
     """Asks the coordinators of all transactions. `image` returns the current metadata."""
 
     def __init__(
-        self, channels: TransactionChannels, image: Callable[[], MetadataImage | None], request_timeout_ms: float
+        self, channels: BrokerChannels, image: Callable[[], MetadataImage | None], request_timeout_ms: float
     ) -> None:
         self._channels, self._image, self._request_timeout_ms = channels, image, request_timeout_ms
         self._coordinators: dict[int, _Coordinator] = {}

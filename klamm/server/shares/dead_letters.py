@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from klamm.metadata.image.topics import TopicImage
     from klamm.server.broker import Broker
     from klamm.server.network.broker_channels import BrokerChannel
-    from klamm.server.network.transaction_channels import LocalChannel
     from klamm.server.replication.partition import Partition
     from klamm.server.shares.share_group_settings import ShareGroupSettings
 
@@ -66,7 +65,7 @@ class DeadLetters:
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
-        self._open: dict[int, BrokerChannel | LocalChannel] = {}
+        self._open: dict[int, BrokerChannel] = {}
         self._steps = Scope(broker.runtime.steps)
 
     def are_written(self, settings: ShareGroupSettings) -> bool:
@@ -141,7 +140,7 @@ class DeadLetters:
         leader_id = topic.partitions[index].leader
         if leader_id not in self._open:
             channels = self._broker.share_states.channels
-            self._open[leader_id] = channels.open(leader_id, "klamm-dead-letters", _TIMEOUT_MS)
+            self._open[leader_id] = channels.open(leader_id, "klamm-node-dead-letters", _TIMEOUT_MS)
         row = ProduceRequest.TopicProduceData
         batch = memoryview(bytearray(build_batch(records)))  # this broker would set its offset in place
         partitions = [row.PartitionProduceData(index=index, records=batch)]

@@ -12,9 +12,9 @@ from klamm.runtime.steps import Work
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataImage
-    from klamm.server.network.transaction_channels import TransactionChannels
+    from klamm.server.network.broker_channels import BrokerChannels
 
-_CLIENT_ID: Final = "klamm-end-offsets"
+_CLIENT_ID: Final = "klamm-node-end-offsets"
 _LATEST: Final = -1
 _NO_REPLICA: Final = -1
 
@@ -25,7 +25,7 @@ Partitions: TypeAlias = dict[tuple[str, int], Result]
 
 
 def end_offsets(
-    channels: TransactionChannels,
+    channels: BrokerChannels,
     image: Callable[[], MetadataImage],
     partitions: Iterable[tuple[str, int]],
     request_timeout_ms: float,

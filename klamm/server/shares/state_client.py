@@ -23,12 +23,11 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.metadata.image.image import MetadataImage
     from klamm.runtime.clock import Clock
-    from klamm.server.network.broker_channels import BrokerChannel
-    from klamm.server.network.transaction_channels import LocalChannel, TransactionChannels
+    from klamm.server.network.broker_channels import BrokerChannel, BrokerChannels
 
 log = logging.getLogger(__name__)
 
-_CLIENT_ID: Final = "klamm-share-state"
+_CLIENT_ID: Final = "klamm-node-share-state"
 _RETRIED: Final = frozenset(
     {
         errors.COORDINATOR_LOAD_IN_PROGRESS,
@@ -53,14 +52,14 @@ class ShareStateClient:
 
     def __init__(
         self,
-        channels: TransactionChannels,
+        channels: BrokerChannels,
         image: Callable[[], MetadataImage],
         create_topic: Callable[[], object],
         request_timeout_ms: float,
     ) -> None:
         self.channels, self._image, self._create_topic = channels, image, create_topic
         self._request_timeout_ms = request_timeout_ms
-        self._open: dict[int, BrokerChannel | LocalChannel] = {}
+        self._open: dict[int, BrokerChannel] = {}
         self._is_closed = False
 
     @property

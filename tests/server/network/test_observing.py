@@ -1,58 +1,96 @@
-"""Requests can be seen by an observer and measured by a sampler, in any order."""
-
-from __future__ import annotations
-
-from typing import Any
+"""Observers see decoded requests and responses, and only requests that a policy concerns lose the shortcut."""
 
 import pytest
 
-from klamm.runtime.network import TcpNetwork
-from klamm.server.network.listener import Limits, Listener, Serve
-from klamm.server.network.memory import RequestMemory
-from tests.clock import FakeClock
+from klamm.faults.rules import parse_rule
+from klamm.kproto import apis, errors
+from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest
+from klamm.kproto.messages.create_topics import CreateTopicsRequest
+from klamm.kproto.messages.metadata import MetadataRequest
+from klamm.server.network.dispatch import Dispatcher
+from klamm.server.network.injected_fault import set_rules
+from tests.served_node import served_node
 
 
-class Calls(list[str]):
-    """A server and an observer that note their calls."""
+class Seen(list):
+    def __init__(self, *keys):
+        self._keys, self.pending = keys, 0
 
-    listener_name = "L"
+    def __eq__(self, other):
+        return self is other
 
-    def serve(self, connection: Any, frame: memoryview) -> Any:
-        self.append("server")
-        return []
+    def wants(self, context):
+        return context.api_key in self._keys
 
-    def connected(self, connection: object) -> bool:
-        return True
+    def began(self, call):
+        self.pending += 1
 
-    def disconnected(self, connection: Any) -> None: ...
-
-    def around(self, serve: Serve) -> Serve:
-        def observed(connection: Any, frame: memoryview) -> Any:
-            self.append("observer")
-            return serve(connection, frame)
-
-        return observed
+    def ended(self, call, response):
+        self.pending -= 1
+        self.append((call.context.client_id, call.request, response))
 
 
-@pytest.mark.parametrize("is_observed_first", [True, False])
-def test_an_observer_beside_a_sampler(is_observed_first: bool) -> None:
-    calls, clock = Calls(), FakeClock()
-    listener = Listener(calls, TcpNetwork(), clock, RequestMemory(1000, clock, 1000), Limits(), lambda: None)
+@pytest.fixture
+async def served():
+    async with served_node("--rest", "0") as node:
+        await node.create("t")
+        yield node
 
-    def sample(connection: Any, frame: memoryview) -> Any:
-        calls.append("sampler")
-        return listener.served_by(connection, frame)
 
-    def served() -> list[str]:
+@pytest.fixture
+def calls(monkeypatch):
+    """The APIs of the requests that have not taken the shortcut."""
+    keys, call = [], Dispatcher._call
+
+    def counted(self, connection, header, *rest):
+        keys.append(header.context.api_key)
+        return call(self, connection, header, *rest)
+
+    monkeypatch.setattr(Dispatcher, "_call", counted)
+    return keys
+
+
+async def test_each_observer_sees_what_it_wants(served):
+    broker, records, topics = served.node.broker, Seen(apis.PRODUCE), Seen(apis.METADATA, apis.CREATE_TOPICS)
+    broker.observe(records, True)
+    broker.observe(topics, True)
+    await served.produce("t", b"a")
+    await served.http("POST", "/topics/t", {"records": [{"value": 1}]}, service="rest")
+    await served.ask(MetadataRequest(topics=[MetadataRequest.MetadataRequestTopic(name="t")]))
+    await served.ask(CreateTopicsRequest(topics=[CreateTopicsRequest.CreatableTopic(name="t")]))
+    offsets = [(client, response.responses[0].partition_responses[0].base_offset) for client, _, response in records]
+    assert offsets == [("test", 0), ("klamm-rest", 1)]
+    results = [(request.topics[0].name, response.topics[0].error_code) for _, request, response in topics]
+    assert results == [("t", errors.NONE), ("t", errors.TOPIC_ALREADY_EXISTS)]
+    broker.observe(topics, False)
+    await served.ask(MetadataRequest())
+    await served.produce("t", b"b")
+    assert (len(records), len(topics), records.pending, topics.pending) == (3, 2, 0, 0)
+    broker.observe(records, False)
+    assert broker.policies is None
+
+
+async def set_quota(served, client_id, *, remove=False):
+    row = AlterClientQuotasRequest.EntryData
+    entity = [row.EntityData(entity_type="client-id", entity_name=client_id)]
+    entry = row(entity=entity, ops=[row.OpData(key="producer_byte_rate", value=1e9, remove=remove)])
+    assert (await served.ask(AlterClientQuotasRequest(entries=[entry]))).entries[0].error_code == errors.NONE
+
+
+async def test_the_shortcut_is_decided_for_each_client_and_api(served, calls):
+    async def takes_shortcut():
         calls.clear()
-        listener.serve(None, memoryview(b""))  # type: ignore[arg-type]
-        return list(calls)
+        await served.produce("t", b"v")
+        return not calls
 
-    steps = [lambda: listener.observe(calls), lambda: listener.serve_with(sample)]
-    for step in steps if is_observed_first else reversed(steps):
-        step()
-    assert served() == ["sampler", "observer", "server"]
-    listener.serve_with(None)
-    assert served() == ["observer", "server"]
-    listener.observe(None)
-    assert served() == ["server"]
+    broker = served.node.broker
+    await set_quota(served, "another")
+    set_rules(broker, [parse_rule("api=Fetch,do=drop"), parse_rule("client_id=another,do=drop")])
+    broker.observe(Seen(apis.FETCH), True)
+    assert await takes_shortcut()
+    await set_quota(served, "test")
+    assert not await takes_shortcut()
+    await set_quota(served, "test", remove=True)
+    assert await takes_shortcut()
+    set_rules(broker, [parse_rule("api=Produce,topic=other,do=drop")])
+    assert not await takes_shortcut()

@@ -9,8 +9,6 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from klamm.faults.fault import Fault
-from klamm.faults.injected_errors import injected_response
 from klamm.kproto import apis, errors
 from klamm.kproto.apis import APIS
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
@@ -400,6 +398,9 @@ class Limits:
         self.seen: list[Throttled] = []
         self.times_ms: list[float] = []
 
+    def limits(self, context):
+        return True
+
     def throttle_ms(self, quota: Quota, context: RequestContext, usage: Usage) -> int:
         self.seen.append(Throttled(quota, usage.request_bytes, type(usage.response)))
         self.times_ms.append(usage.time_ms)
@@ -430,35 +431,3 @@ async def test_clients_over_their_quota_are_throttled(
     limits.wait_ms = 0
     assert (await client.ask(request_, version)).throttle_time_ms == 0
     assert asyncio.get_running_loop().time() - start > 0.09
-
-
-class Chosen:
-    """The same fault for every Produce request."""
-
-    def __init__(self, fault: Fault) -> None:
-        self._fault = fault
-
-    def choose(self, context: RequestContext, request: Message) -> Fault | None:
-        return self._fault if isinstance(request, ProduceRequest) else None
-
-
-class TestFaults:
-    @pytest.mark.parametrize(("is_handled", "end"), [(True, 1), (False, 0)])
-    async def test_a_response_is_replaced(self, client: Client, is_handled: bool, end: int) -> None:
-        replacement = injected_response(produce("open"), APIS[apis.PRODUCE], 9, errors.NOT_LEADER_OR_FOLLOWER)
-        fault = Fault(response=replacement, is_handled=is_handled)
-        client.node.broker.policies = Policies(faults=Chosen(fault))
-        assert results(await client.ask(produce("open"), 9)) == {"open": errors.NOT_LEADER_OR_FOLLOWER}
-        assert log_ends(client) == {"open": end, "secret": 0}
-
-    async def test_a_response_is_dropped(self, client: Client) -> None:
-        client.node.broker.policies = Policies(faults=Chosen(Fault(is_dropped=True)))
-        await client.send(produce("open"), 9)
-        assert (await client.ask(HeartbeatRequest(group_id="g"), 4)).error_code
-        assert log_ends(client) == {"open": 1, "secret": 0}
-
-    async def test_a_response_is_delayed(self, client: Client) -> None:
-        client.node.broker.policies = Policies(faults=Chosen(Fault(delay_ms=100)))
-        start = asyncio.get_running_loop().time()
-        assert results(await client.ask(produce("open"), 9)) == {"open": 0}
-        assert asyncio.get_running_loop().time() - start > 0.09

@@ -1,21 +1,17 @@
-"""Records of the REST API and the console meet the ACLs, quotas and faults of their user's Kafka requests."""
+"""Records of the REST API and the console meet the ACLs and quotas of their user's Kafka requests."""
 
 import asyncio
 import json
 from contextlib import asynccontextmanager
-from types import SimpleNamespace
 
 import pytest
 
-from klamm.faults.fault import Fault
-from klamm.kproto import errors
 from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest
 from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
 from klamm.kproto.messages.create_acls import CreateAclsRequest
-from klamm.kproto.messages.fetch import FetchResponse
 from klamm.metadata.image.acls import ALL, ALLOW, DENY, LITERAL
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
-from klamm.server.network.transaction_channels import TransactionChannels
+from klamm.server.network.broker_channels import BrokerChannels
 from klamm.server.security.permissions import CLUSTER, Operation, Resource, ResourceType
 from tests.served_node import served_node
 from tests.server.security.test_http_access import add_scram_user, basic
@@ -75,7 +71,7 @@ def end_offset(node):
 @pytest.mark.parametrize("is_led_by_another", [False, True])
 async def test_acls_of_the_topic(monkeypatch, is_led_by_another):
     if is_led_by_another:
-        monkeypatch.setattr(TransactionChannels, "open", lambda self, *arguments: self._others.open(*arguments))
+        monkeypatch.setattr(BrokerChannels, "local", lambda *_: None)
     async with protected() as node:
         assert (await readable(node, ADMIN), await readable(node, {})) == (set(READS), set())
         await grant(node, Operation.READ, TOPIC)
@@ -186,19 +182,6 @@ async def test_quotas(monkeypatch, key, method, target, body):
         response = await node.http(method, target, body, ALICE)
         assert response.status == 200 and (method == "POST" or b"payroll" in response.body)
         assert max(waits) > 30_000, "a batch has more than 60 bytes"
-
-
-async def test_faults():
-    async with protected() as node:
-        broker, seen = node.node.broker, []
-
-        def choose(context, request):
-            seen.append((context.principal, context.client_id))
-            return Fault(FetchResponse(error_code=errors.CORRUPT_MESSAGE), is_handled=False)
-
-        broker.policies = broker.policies._replace(faults=SimpleNamespace(choose=choose))
-        assert b"CORRUPT_MESSAGE" in (await node.http("GET", READS["rest"], headers=ADMIN)).body
-        assert seen == [("User:admin", "klamm-rest")]
 
 
 async def test_a_new_topic_takes_records_also_without_leniency():

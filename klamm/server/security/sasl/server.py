@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.runtime.clock import Clock, Timer
     from klamm.server.network.connection import Connection
-    from klamm.server.network.listener import Serve, Server
+    from klamm.server.network.listener import Server
     from klamm.server.network.responses import Encoded
     from klamm.server.security.sasl.exchange import Exchange, Identity, Mechanism
 
@@ -79,7 +79,7 @@ class SaslServer:
     def __init__(self, server: Server, settings: SaslSettings, clock: Clock) -> None:
         self._server, self._settings, self._clock = server, settings, clock
         self.listener_name = server.listener_name
-        self._serve: Serve = server.serve
+        self._serve = server.serve
         self._clients: dict[int, _Client] = {}
 
     def connected(self, connection: Connection) -> bool:
