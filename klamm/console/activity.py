@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.console.tail import Tail
 
 if TYPE_CHECKING:
-    from klamm.console.batch_reader import BatchReader
     from klamm.console.cluster import Cluster
     from klamm.console.event_stream import EventStream
     from klamm.console.parameters import Parameters
@@ -31,13 +30,12 @@ class Activity:
     def __init__(
         self,
         cluster: Cluster,
-        reader: BatchReader,
         schemas: Schemas,
         observer: RequestObserver,
         rebalances: Rebalances,
         peers: Peers,
     ) -> None:
-        self._cluster, self._reader, self._schemas = cluster, reader, schemas
+        self._cluster, self._schemas = cluster, schemas
         self._observer, self._rebalances, self._peers = observer, rebalances, peers
         self._watchers: set[Callable[[Json], None]] = set()
 
@@ -53,7 +51,6 @@ class Activity:
         """Send rows until the client leaves."""
         tail = Tail(
             self._cluster.for_user(parameters.request),
-            self._reader,
             self._schemas,
             self._observer,
             test=test,

@@ -7,15 +7,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl
 
+from klamm.console import changes, groups
 from klamm.console.activity import Activity
 from klamm.console.assets import page_response
-from klamm.console.batch_reader import BatchReader
 from klamm.console.cluster import Cluster
 from klamm.console.connections import Connections
-from klamm.console.errors import ConsoleError, from_kafka
+from klamm.console.errors import ConsoleError, for_page
 from klamm.console.event_stream import EventStream, streamed
-from klamm.console.group_changes import GroupChanges
-from klamm.console.groups import Groups
 from klamm.console.guard import JSON_TYPE, error_response, for_registry
 from klamm.console.live import WATCHED_MAX, Watched, keep_up_to_date
 from klamm.console.overview import overview
@@ -26,7 +24,6 @@ from klamm.console.record_filter import parse_filter
 from klamm.console.records import Records
 from klamm.console.request_observer import RequestObserver
 from klamm.console.schemas import Schemas
-from klamm.console.topic_changes import TopicChanges
 from klamm.console.topics import Topics
 from klamm.http.json_body import json_body
 from klamm.http.message import Response
@@ -58,14 +55,17 @@ class ConsoleApi:
         self._registry = registry
         self._steps = Scope(broker.runtime.steps)
         self.cluster = cluster = Cluster(broker)
-        self._reader, self._schemas = BatchReader(broker.runtime), Schemas(registry, broker.runtime)
+        self._schemas = Schemas(registry, broker.runtime)
         self._observer = RequestObserver(broker)
         self._topics = topics = Topics(cluster)
-        groups, connections = Groups(cluster), Connections(broker, self._observer, peers)
-        self._records = Records(cluster, self._reader, self._schemas)
+        connections = Connections(broker, self._observer, peers)
+        self._records = Records(cluster, self._schemas)
         rebalances = Rebalances(cluster, peers)
-        self.activity = Activity(cluster, self._reader, self._schemas, self._observer, rebalances, peers)
-        topic_changes, group_changes = TopicChanges(cluster), GroupChanges(cluster, groups)
+        self.activity = Activity(cluster, self._schemas, self._observer, rebalances, peers)
+
+        def for_user(function: Callable[[Cluster, Parameters], Work[Any]]) -> Operation:
+            return lambda parameters: function(cluster.for_user(parameters.request), parameters)
+
         self._reads: dict[str, Operation] = {
             "/api/cluster": lambda parameters: overview(cluster, registry is not None),
             "/api/topics": topics.page,
@@ -73,22 +73,22 @@ class ConsoleApi:
             "/api/topic/settings": topics.settings,
             "/api/records": self._records.page,
             "/api/record": self._records.one,
-            "/api/groups": groups.page,
-            "/api/group": groups.describe,
+            "/api/groups": for_user(groups.page),
+            "/api/group": for_user(groups.describe),
             "/api/rebalances": rebalances.page,
             "/api/connections": connections.page,
         }
         self._changes: dict[str, Operation] = {
-            "/api/records": Producing(cluster, self._schemas).produce,
-            "/api/topics": topic_changes.create,
-            "/api/topic/delete": topic_changes.delete,
-            "/api/topic/empty": topic_changes.empty,
-            "/api/topic/recreate": topic_changes.recreate,
-            "/api/topic/partitions": topic_changes.add_partitions,
-            "/api/topic/settings": topic_changes.configure,
-            "/api/group/offsets": group_changes.reset,
-            "/api/group/forget": group_changes.forget_topic,
-            "/api/group/delete": group_changes.delete,
+            "/api/records": for_user(Producing(self._schemas).produce),
+            "/api/topics": for_user(changes.create_topic),
+            "/api/topic/delete": for_user(changes.delete_topic),
+            "/api/topic/empty": for_user(changes.empty_topic),
+            "/api/topic/recreate": for_user(changes.recreate_topic),
+            "/api/topic/partitions": for_user(changes.add_partitions),
+            "/api/topic/settings": for_user(changes.configure_topic),
+            "/api/group/offsets": for_user(changes.reset_offsets),
+            "/api/group/forget": for_user(changes.forget_topic),
+            "/api/group/delete": for_user(changes.delete_group),
         }
         self._streams: dict[str, Callable[[EventStream, Request], Work[None]]] = {
             "/api/live": self._live,
@@ -132,11 +132,9 @@ class ConsoleApi:
     def _run(self, operation: Operation, parameters: Parameters) -> Work[Response]:
         try:
             value = yield from _executed(operation, parameters)
-        except ConsoleError as error:
-            return error_response(error.status, error.message)
-        except KafkaError as error:
-            found = from_kafka(error)
-            return error_response(found.status, found.message)
+        except (ConsoleError, KafkaError) as error:
+            shown = for_page(error)
+            return error_response(shown.status, shown.message)
         except UnicodeEncodeError:  # JSON can have half of a surrogate pair
             return error_response(400, "the request has a text that is not valid Unicode")
         return Response(200, (yield from json_body(value)), JSON_TYPE, [("Cache-Control", "no-store")])

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from klamm.client.groups import HAS_MEMBERS
 from klamm.kproto import errors
+from klamm.kproto.compression import CompressionError
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.record_encoding import CorruptBatch
 
-if TYPE_CHECKING:
-    from klamm.kproto.errors import KafkaError
+_STATUSES = {errors.TOPIC_AUTHORIZATION_FAILED: 403, errors.INVALID_REQUEST: 400, errors.LEADER_NOT_AVAILABLE: 503}
 
 
 class ConsoleError(Exception):
@@ -18,18 +19,13 @@ class ConsoleError(Exception):
         self.status, self.message = status, message
 
 
-def refused(code: int, message: str | None = None) -> ConsoleError:
-    """The error for a code of Kafka. Without a message it gets Kafka's description."""
-    info = errors.info(code)
-    status = 403 if code == errors.TOPIC_AUTHORIZATION_FAILED else 409
-    return ConsoleError(status, f"{message or info.message} ({info.name})")
-
-
-def from_kafka(error: KafkaError) -> ConsoleError:
-    return refused(error.code, error.message)
-
-
-def check(code: int, message: str | None = None) -> None:
-    """Raise the error for a code of Kafka other than NONE."""
-    if code:
-        raise refused(code, message)
+def for_page(error: ConsoleError | KafkaError) -> ConsoleError:
+    """An error of Kafka without a message gets Kafka's description."""
+    if isinstance(error, ConsoleError):
+        return error
+    if isinstance(error, CorruptBatch | CompressionError):
+        return ConsoleError(500, f"a batch is unreadable: {error.message}; see `klamm log verify`")
+    if error.code in HAS_MEMBERS:
+        return ConsoleError(409, "the group has members: stop them first")
+    info = errors.info(error.code)
+    return ConsoleError(_STATUSES.get(error.code, 409), f"{error.message or info.message} ({info.name})")

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.console.errors import ConsoleError
+from klamm.console.errors import ConsoleError, for_page
 from klamm.http.message import Response
 from klamm.http.streamed_body import StreamedBody
 from klamm.kproto.errors import KafkaError
@@ -67,7 +67,7 @@ def streamed(steps: Scope, write: Callable[[EventStream], Work[None]]) -> Respon
         except StreamClosedError:
             return
         except (ConsoleError, KafkaError) as error:
-            body.fail(error.message or str(error))
+            body.fail(for_page(error).message)
         except Exception:
             log.exception("a stream of the console has failed")
         finally:

@@ -6,7 +6,8 @@ import json
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from klamm.console.errors import ConsoleError
+from klamm.console.errors import ConsoleError, for_page
+from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
@@ -34,8 +35,8 @@ def keep_up_to_date(cluster: Cluster, stream: EventStream, requests: list[Watche
             for number, watched in enumerate(requests):
                 try:
                     value = yield from watched.read()
-                except ConsoleError as error:
-                    value = {"error": error.message}
+                except (ConsoleError, KafkaError) as error:
+                    value = {"error": for_page(error).message}
                 text = json.dumps(value, ensure_ascii=False, separators=(",", ":"))
                 if text != sent[number]:
                     sent[number] = text

@@ -6,67 +6,57 @@ import binascii
 import json
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.console.errors import ConsoleError, check
-from klamm.kproto import errors
-from klamm.kproto.messages.produce import ProduceRequest
-from klamm.kproto.murmur2 import murmur2
-from klamm.kproto.records import Record, build_batch
+from klamm.client.producing import NewRecord, Producer
+from klamm.console.errors import ConsoleError
+from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
     from klamm.console.parameters import Parameters
     from klamm.console.schemas import Schemas
-    from klamm.metadata.image.topics import TopicImage
     from klamm.runtime.steps import Work
 
 Json = dict[str, Any]
 
-_TIMEOUT_MS: Final = 10_000
 _COPIES_MAX: Final = 100_000
-_BATCH_RECORDS: Final = 500
-_BATCH_BYTES: Final = 256 * 1024
-_TOO_LARGE: Final = frozenset({errors.MESSAGE_TOO_LARGE, errors.RECORD_LIST_TOO_LARGE})
+_SENT_RECORDS: Final = 2000
+_SENT_BYTES: Final = 4 * 1024 * 1024
+"""Copies are sent when there are so many."""
 _BYTES: Final = {"int": 4, "long": 8}
 
 
 class Producing:
-    def __init__(self, cluster: Cluster, schemas: Schemas) -> None:
-        self._cluster, self._schemas = cluster, schemas
+    def __init__(self, schemas: Schemas) -> None:
+        self._schemas = schemas
         self._next = 0
 
-    def produce(self, parameters: Parameters) -> Work[Json]:
+    def produce(self, cluster: Cluster, parameters: Parameters) -> Work[Json]:
         """Append a record, or several copies of it. `{{n}}` in them stands for the number of the copy."""
-        cluster = self._cluster.for_user(parameters.request)
-        topic = cluster.topic(parameters.text("topic"))
+        chosen = [] if parameters.get("partition") in (None, "") else [parameters.number("partition")]
+        topic = cluster.topic(parameters.text("topic"), *chosen)
         copies = parameters.number("copies", 1, 1, _COPIES_MAX)
-        wanted = parameters.get("partition")
-        if wanted not in (None, "") and parameters.number("partition") not in topic.partitions:
-            raise ConsoleError(404, f"topic {topic.name} has no partition {wanted}")
         headers = yield from self._headers(parameters.get("headers") or [])
-        timestamp = parameters.number("timestamp", self._cluster.broker.clock.time_ms())
-        batches: dict[int, list[Record]] = {}
-        last: Json = {}
+        timestamp = parameters.number("timestamp", cluster.broker.kafka_clock.time_ms())
+        producer, records, size = Producer(topic.name, 0), list[NewRecord](), 0
         for number in range(copies):
             copy = number if copies > 1 else None  # a record that is sent again can have this text itself
             key = yield from self._data(parameters.get("key"), "key", copy)
             value = yield from self._data(parameters.get("value"), "value", copy)
-            index = self._partition(topic, key) if wanted in (None, "") else parameters.number("partition")
-            batch = batches.setdefault(index, [])
-            batch.append(Record(len(batch), timestamp, key, value, headers))
-            if len(batch) == _BATCH_RECORDS or len(batch) * _size(batch[-1]) >= _BATCH_BYTES:
-                last = yield from _append(cluster, topic, index, batches.pop(index))
+            index = chosen[0] if chosen else None
+            if index is None and key is None:  # copies go to all partitions in turn
+                self._next += 1
+                index = self._next % len(topic.partitions)
+            records.append(NewRecord(index, key, value, headers))
+            size += len(key or b"") + len(value or b"")
+            if len(records) == _SENT_RECORDS or size >= _SENT_BYTES or number == copies - 1:
+                for result in (yield from cluster.run(producer.produce(records, timestamp))):
+                    if isinstance(result, KafkaError):
+                        raise result
+                    last = result
+                records, size = [], 0
             elif not number % 50:
                 yield
-        for index, batch in batches.items():
-            last = yield from _append(cluster, topic, index, batch)
-        return {"topic": topic.name, "count": copies, **last}
-
-    def _partition(self, topic: TopicImage, key: bytes | None) -> int:
-        """That of the key, as for Kafka's clients; without a key the next one."""
-        if key is not None:
-            return (murmur2(key) & 0x7FFFFFFF) % len(topic.partitions)
-        self._next += 1
-        return self._next % len(topic.partitions)
+        return {"topic": topic.name, "count": copies, "partition": last.partition, "offset": last.offset}
 
     def _headers(self, given: Any) -> Work[tuple[tuple[str, bytes | None], ...]]:
         if not isinstance(given, list):
@@ -113,31 +103,6 @@ class Producing:
             return b"\0" + schema_id.to_bytes(4, "big") + codec.write(json.loads(text), like)
         except (ValueError, RecursionError, TypeError) as error:
             raise ConsoleError(400, f"{name} does not match schema {schema_id}: {error}") from None
-
-
-def _append(cluster: Cluster, topic: TopicImage, index: int, records: list[Record]) -> Work[Json]:
-    data_class = ProduceRequest.TopicProduceData
-    batch = memoryview(bytearray(build_batch(records)))
-    data = data_class(
-        name=topic.name,
-        topic_id=topic.topic_id,
-        partition_data=[data_class.PartitionProduceData(index=index, records=batch)],
-    )
-    request = ProduceRequest(transactional_id=None, acks=-1, timeout_ms=_TIMEOUT_MS, topic_data=[data])
-    response = yield from cluster.ask(topic.partitions[index].leader, request)
-    result = response.responses[0].partition_responses[0]
-    if result.error_code in _TOO_LARGE and len(records) > 1:  # each record may still be allowed
-        middle = len(records) // 2
-        yield from _append(cluster, topic, index, records[:middle])
-        rest = [record._replace(offset=number) for number, record in enumerate(records[middle:])]
-        return (yield from _append(cluster, topic, index, rest))
-    check(result.error_code, result.error_message)
-    return {"partition": index, "offset": result.base_offset + len(records) - 1}
-
-
-def _size(record: Record) -> int:
-    headers = sum(len(name) + len(value or b"") for name, value in record.headers)
-    return len(record.key or b"") + len(record.value or b"") + headers
 
 
 def _encoded(kind: str, text: str) -> bytes:

@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
-from klamm.console.group_members import Assigned, classic_assignment
+from klamm.client.groups import assigned_partitions
+from klamm.console.groups import Assigned, by_topic
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
@@ -52,7 +53,7 @@ class Rebalances:
 
     def _assigned(self, assigned: Any) -> Assigned:
         if isinstance(assigned, bytes):
-            return classic_assignment(assigned)
+            return by_topic(assigned_partitions(assigned))
         if not isinstance(assigned, Mapping):
             return {}
         names = self._cluster.image.topics.by_id

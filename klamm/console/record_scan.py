@@ -11,19 +11,17 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from klamm.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP
+from klamm.client.reading import RecordPace, fetch_marked, open_batch
 from klamm.console.errors import ConsoleError
 from klamm.console.record_filter import Candidate
-from klamm.console.record_pace import RecordPace
-from klamm.console.shown import UnknownSchemaError, row_of
-from klamm.server.cluster_client import EARLIEST, LATEST, MAX_TIMESTAMP
+from klamm.console.shown import Mark, UnknownSchemaError, marked, row_of
 
 if TYPE_CHECKING:
-    from klamm.console.batch_reader import BatchReader
-    from klamm.console.cluster import Cluster, Mark
+    from klamm.console.cluster import Cluster
     from klamm.console.record_filter import Test
     from klamm.console.schemas import Schemas
     from klamm.kproto.records import Batch, Record
-    from klamm.metadata.image.topics import TopicImage
     from klamm.runtime.reply import Reply
     from klamm.runtime.steps import Work
 
@@ -72,13 +70,12 @@ class Scan:
     def __init__(
         self,
         cluster: Cluster,
-        reader: BatchReader,
         schemas: Schemas,
         query: Query,
         found: Callable[[list[Json]], None],
         progress: Callable[[int, int], Reply[None] | None] = lambda done, total: None,
     ) -> None:
-        self._cluster, self._reader, self._schemas, self._query = cluster, reader, schemas, query
+        self._cluster, self._schemas, self._query = cluster, schemas, query
         self._found, self._progress = found, progress
         self._sign = -1 if query.newest else 1
         self._pending: list[tuple[float, int, int, Json]] = []
@@ -93,28 +90,25 @@ class Scan:
         return self._left > 0
 
     def run(self) -> Work[None]:
-        topic = self._cluster.topic(self._query.topic)
         self._schemas.forget_missing()
-        lanes = yield from self._lanes(topic)
+        lanes = yield from self._lanes()
         self._total = sum(lane.high - lane.low for lane in lanes)
         self._progress(0, self._total)
         heap = [(lane.bound, lane.index, lane) for lane in lanes]
         heapq.heapify(heap)
         while heap and self._left > 0:
             _, _, lane = heapq.heappop(heap)
-            yield from self._read(topic, lane)
+            yield from self._read(lane)
             if lane.low < lane.high:
                 heapq.heappush(heap, (lane.bound, lane.index, lane))
             yield from self._emit(heap[0][0] if heap else float("inf"))
             if (full := self._progress(self._done, self._total)) is not None:
                 yield full
 
-    def _lanes(self, topic: TopicImage) -> Work[list[_Lane]]:
+    def _lanes(self) -> Work[list[_Lane]]:
         query = self._query
-        indexes = list(topic.partitions) if query.partitions is None else query.partitions
-        for index in indexes:
-            if index not in topic.partitions:
-                raise ConsoleError(404, f"topic {topic.name} has no partition {index}")
+        topic = self._cluster.topic(query.topic, *query.partitions or ())
+        indexes = topic.partitions if query.partitions is None else query.partitions
         partitions = [(topic.name, index) for index in indexes]
         starts = yield from self._cluster.offsets(partitions, EARLIEST)
         ends = yield from self._cluster.offsets(partitions, LATEST)
@@ -146,7 +140,7 @@ class Scan:
             if known is not None and known.offset >= 0:
                 lane.bound = self._sign * known.timestamp
 
-    def _read(self, topic: TopicImage, lane: _Lane) -> Work[None]:
+    def _read(self, lane: _Lane) -> Work[None]:
         """Read the next span of a partition. It is extended to whole batches, so that each is decoded once."""
         newest, limit = self._query.newest, self._query.limit
         before = lane.high - lane.low
@@ -155,10 +149,10 @@ class Scan:
         matches: deque[tuple[Record, Mark]] = deque(maxlen=limit if newest else None)
         first, size, bound = offset, 0, None
         while offset < end and (newest or len(matches) < limit):
-            fetched = yield from self._cluster.fetch(topic, lane.index, offset, _FETCH_BYTES)
+            fetched = yield from self._cluster.run(fetch_marked((self._query.topic, lane.index), offset, _FETCH_BYTES))
             size += len(fetched.data)
             following = offset
-            for batch, mark in fetched.batches():
+            for batch, mark in marked(fetched):
                 if batch.base_offset >= lane.high or (not newest and len(matches) >= limit):
                     break
                 following = batch.next_offset
@@ -188,9 +182,8 @@ class Scan:
         test, topic, low, high = self._query.test, self._query.topic, lane.low, lane.high
         most = _ALL if self._query.newest else self._query.limit
         first = last = None
-        found = yield from self._reader.records(batch)
         pace = RecordPace()
-        for record in found:
+        for record in (yield from self._cluster.run(open_batch(batch))):
             if pace.is_over(record):
                 yield
             if not low <= record.offset < high:
@@ -251,14 +244,13 @@ class Scan:
             yield
 
 
-def read_record(cluster: Cluster, reader: BatchReader, name: str, index: int, offset: int) -> Work[tuple[Record, Mark]]:
+def read_record(cluster: Cluster, name: str, index: int, offset: int) -> Work[tuple[Record, Mark]]:
     """One record. Raises ConsoleError."""
-    topic = cluster.topic(name)
-    fetched = yield from cluster.fetch(topic, index, offset, 1)
-    for batch, mark in fetched.batches():
-        found = yield from reader.records(batch)
+    cluster.topic(name, index)
+    fetched = yield from cluster.run(fetch_marked((name, index), offset, 1))
+    for batch, mark in marked(fetched):
         pace = RecordPace()
-        for record in found:
+        for record in (yield from cluster.run(open_batch(batch))):
             if record.offset == offset:
                 return record, mark
             if pace.is_over(record):

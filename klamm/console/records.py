@@ -18,7 +18,6 @@ from klamm.http.message import Response
 from klamm.http.streamed_body import StreamedBody
 
 if TYPE_CHECKING:
-    from klamm.console.batch_reader import BatchReader
     from klamm.console.cluster import Cluster
     from klamm.console.schemas import Schemas
     from klamm.runtime.reply import Reply
@@ -58,14 +57,14 @@ def query_from(parameters: Parameters, limit: int) -> Query:
 
 
 class Records:
-    def __init__(self, cluster: Cluster, reader: BatchReader, schemas: Schemas) -> None:
-        self._cluster, self._reader, self._schemas = cluster, reader, schemas
+    def __init__(self, cluster: Cluster, schemas: Schemas) -> None:
+        self._cluster, self._schemas = cluster, schemas
 
     def page(self, parameters: Parameters) -> Work[Json]:
         """Records as one JSON document."""
         query = query_from(parameters, parameters.number("limit", 100, 1, LIMIT_MAX))
         rows: list[Json] = []
-        scan = Scan(self._cluster.for_user(parameters.request), self._reader, self._schemas, query, rows.extend)
+        scan = Scan(self._cluster.for_user(parameters.request), self._schemas, query, rows.extend)
         yield from scan.run()
         return {"records": rows, "complete": scan.is_complete}
 
@@ -84,12 +83,12 @@ class Records:
                 stream.send("progress", {"done": done, "total": total})
             return None
 
-        scan = Scan(cluster, self._reader, self._schemas, query, lambda rows: stream.send("rows", rows), progress)
+        scan = Scan(cluster, self._schemas, query, lambda rows: stream.send("rows", rows), progress)
         yield from scan.run()
         stream.send("done", {"complete": scan.is_complete})
         if not parameters.flag("follow"):
             return
-        tail = Tail(cluster, self._reader, self._schemas, topic=query.topic, test=query.test)
+        tail = Tail(cluster, self._schemas, topic=query.topic, test=query.test)
         yield from tail.begin({(query.topic, index): end for index, end in scan.ends.items()})
         while stream.is_open and query.topic in self._cluster.image.topics.by_name:
             news = yield from tail.news(_ROWS_PER_ROUND)
@@ -103,7 +102,7 @@ class Records:
         """A whole record, with the bytes of its parts in base64."""
         topic, index = parameters.text("topic"), parameters.number("partition")
         cluster = self._cluster.for_user(parameters.request)
-        record, mark = yield from read_record(cluster, self._reader, topic, index, parameters.number("offset"))
+        record, mark = yield from read_record(cluster, topic, index, parameters.number("offset"))
         for data in (record.key, record.value):
             yield from shown_when_loaded(data, self._schemas)
         row = row_of(topic, index, record, self._schemas, is_whole=True)
@@ -145,7 +144,7 @@ class Records:
             def found(rows: list[Json]) -> None:
                 body.write(formatted(rows).encode("utf-8", "replace"))
 
-            scan = Scan(cluster, self._reader, self._schemas, query, found, progress)
+            scan = Scan(cluster, self._schemas, query, found, progress)
             body.write(head.encode())
             steps.begin(work())
 

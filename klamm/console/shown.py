@@ -10,8 +10,15 @@ from klamm.kproto.record_decoders import decoder_of_topic, record_decoder
 from klamm.kproto.records import Record
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from klamm.client.reading import Fetched
     from klamm.console.schemas import Schemas
+    from klamm.kproto.records import Batch
     from klamm.runtime.steps import Work
+
+Mark = dict[str, str]
+"""The field in the row of a record whose transaction is not known to be committed; empty for other records."""
 
 CUT_CHARACTERS: Final = 4000
 """Lists show as much of a value; all of it has an address of its own."""
@@ -128,3 +135,8 @@ def _part(part: Shown, data: bytes | None, limit: int | None) -> dict[str, Any]:
     if part.problem is not None:
         found["problem"] = part.problem
     return found
+
+
+def marked(fetched: Fetched) -> Iterator[tuple[Batch, Mark]]:
+    """The batches, each with the mark for the rows of its records."""
+    return ((batch, {"transaction": state} if state else {}) for batch, state in fetched.batches())

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from klamm.console.errors import ConsoleError
+from klamm.client.offsets import LATEST
+from klamm.client.reading import RecordPace, fetch_marked, open_batch
 from klamm.console.record_filter import Candidate
-from klamm.console.record_pace import RecordPace
-from klamm.console.shown import UnknownSchemaError, row_of
+from klamm.console.shown import UnknownSchemaError, marked, row_of
 from klamm.console.topics import is_internal
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import in_parts
-from klamm.server.cluster_client import LATEST
 
 if TYPE_CHECKING:
-    from klamm.console.batch_reader import BatchReader
-    from klamm.console.cluster import Cluster, TopicIndex
+    from klamm.client.operation import TopicPartition
+    from klamm.console.cluster import Cluster
     from klamm.console.record_filter import Test
     from klamm.console.request_observer import RequestObserver
     from klamm.console.schemas import Schemas
@@ -39,7 +40,6 @@ class Tail:
     def __init__(
         self,
         cluster: Cluster,
-        reader: BatchReader,
         schemas: Schemas,
         observer: RequestObserver | None = None,
         *,
@@ -48,11 +48,11 @@ class Tail:
         internal: bool = False,
     ) -> None:
         """`topic` None: all. `observer` adds the clients of producers."""
-        self._cluster, self._reader, self._schemas, self._observer = cluster, reader, schemas, observer
+        self._cluster, self._schemas, self._observer = cluster, schemas, observer
         self._topic, self._test, self._internal = topic, test, internal
-        self._ends: dict[TopicIndex, int] | None = None
+        self._ends: dict[TopicPartition, int] | None = None
 
-    def begin(self, ends: dict[TopicIndex, int] | None = None) -> Work[None]:
+    def begin(self, ends: dict[TopicPartition, int] | None = None) -> Work[None]:
         """Follow from these offsets on, by default from the present ends."""
         self._ends = (yield from self._present_ends()) if ends is None else dict(ends)
 
@@ -80,8 +80,8 @@ class Tail:
     def _is_wanted(self, name: str) -> bool:
         return name == self._topic if self._topic is not None else self._internal or not is_internal(name)
 
-    def _present_ends(self) -> Work[dict[TopicIndex, int]]:
-        ends: dict[TopicIndex, int] = {}
+    def _present_ends(self) -> Work[dict[TopicPartition, int]]:
+        ends: dict[TopicPartition, int] = {}
         for part in in_parts(list(self._cluster.broker.replicas), _PER_STEP):
             ends.update({(p.topic, p.index): p.log.high_watermark for p in part if self._is_wanted(p.topic)})
             yield
@@ -98,28 +98,27 @@ class Tail:
             ends.update({key: row.offset for key, row in found.items()})
         return ends
 
-    def _read(self, key: TopicIndex, start: int, end: int) -> Work[list[Json]]:
+    def _read(self, key: TopicPartition, start: int, end: int) -> Work[list[Json]]:
         """The matching records of a partition in a range of offsets."""
         rows: list[Json] = []
         offset = start
         while offset < end:
             try:
-                fetched = yield from self._cluster.fetch(self._cluster.topic(key[0]), key[1], offset, _FETCH_BYTES)
-            except ConsoleError as error:
-                if error.status == 403 and self._topic is not None:
+                fetched = yield from self._cluster.run(fetch_marked(key, offset, _FETCH_BYTES))
+            except KafkaError as error:
+                if error.code == errors.TOPIC_AUTHORIZATION_FAILED and self._topic is not None:
                     raise
                 return rows  # the topic is deleted, its leader has changed, or the user may not read it
             following = offset
-            for batch, mark in fetched.batches():
+            for batch, mark in marked(fetched):
                 following = batch.next_offset
                 if batch.is_control:
                     continue
                 client = None
                 if self._observer is not None:
                     client = self._observer.source(key[0], key[1], batch.base_offset)
-                found = yield from self._reader.records(batch)
                 pace = RecordPace()
-                for record in found:
+                for record in (yield from self._cluster.run(open_batch(batch))):
                     if pace.is_over(record):
                         yield
                     if start <= record.offset < end:
@@ -131,7 +130,7 @@ class Tail:
             offset = following
         return rows
 
-    def _row(self, key: TopicIndex, record: Any) -> Work[Json | None]:
+    def _row(self, key: TopicPartition, record: Any) -> Work[Json | None]:
         while True:
             try:
                 if self._test is not None and not self._test(Candidate(*key, record, self._schemas)):

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from klamm.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP
+from klamm.client.topics import log_sizes
 from klamm.console.errors import ConsoleError
-from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest
+from klamm.kproto.errors import KafkaError
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import in_parts
-from klamm.server.cluster_client import EARLIEST, LATEST, MAX_TIMESTAMP
 from klamm.server.config.definitions import TOPIC
 from klamm.server.config.describe import DYNAMIC_TOPIC_CONFIG, describe_all, documentation_of
 from klamm.server.topic_listing import INTERNAL_TOPICS
@@ -124,18 +125,14 @@ class Topics:
             yield
         for broker_id in {leader for leader in led.values() if leader >= 0}:
             try:
-                response = yield from self._cluster.ask(broker_id, DescribeLogDirsRequest(topics=None))
-            except ConsoleError:
+                sizes = yield from self._cluster.run(log_sizes(broker_id))
+            except KafkaError:
                 continue  # a broker that has just failed
-            for directory in response.results:
-                for topic in directory.topics:
-                    sizes = (
-                        partition.partition_size
-                        for partition in topic.partitions
-                        if led.get((topic.name, partition.partition_index)) == broker_id
-                    )
-                    before = found.get(topic.name, NOTHING)
-                    found[topic.name] = before._replace(size_bytes=before.size_bytes + sum(sizes))
+            for replicas in in_parts(sizes.items(), _PER_STEP):
+                for key, size in replicas:
+                    if led.get(key) == broker_id:
+                        before = found.get(key[0], NOTHING)
+                        found[key[0]] = before._replace(size_bytes=before.size_bytes + size)
                 yield
 
     def _rate(self, name: str, state: TopicState) -> float | None:

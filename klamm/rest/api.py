@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.http.json_body import json_body
@@ -10,17 +11,16 @@ from klamm.http.message import Response
 from klamm.http.routes import InvalidPathError, Routes
 from klamm.kproto.errors import KafkaError
 from klamm.registry.json_text import compact_json
-from klamm.rest import v2, v3_groups, v3_records, v3_topics
+from klamm.rest import reading, v2, v3_groups, v3_records, v3_topics
 from klamm.rest.call import Call
 from klamm.rest.errors import RestError, from_kafka
 
 if TYPE_CHECKING:
     from klamm.http.message import Request
-    from klamm.rest.cluster import Cluster
-    from klamm.rest.reading import RecordReader
     from klamm.rest.schema_values import SchemaValues
     from klamm.runtime.reply import Reply
     from klamm.runtime.steps import Scope, Work
+    from klamm.server.cluster_client import ClusterClient
 
 Operation = Callable[[Call], "Work[Any]"]
 """Returns the tree of the response, or a status with it, or the whole response."""
@@ -67,12 +67,12 @@ _OPERATIONS: Final[tuple[tuple[str, str, Operation], ...]] = (
 class RestApi:
     """The handler for the HTTP server."""
 
-    def __init__(self, cluster: Cluster, schemas: SchemaValues, reader: RecordReader, steps: Scope) -> None:
+    def __init__(self, cluster: ClusterClient, schemas: SchemaValues, steps: Scope) -> None:
         self._cluster, self._schemas, self._steps = cluster, schemas, steps
         self._routes: Routes[Operation] = Routes()
         for method, template, operation in _OPERATIONS:
             self._routes.add(method, template, operation)
-        self._routes.add("GET", "/topics/{topic}/records", reader.respond)
+        self._routes.add("GET", "/topics/{topic}/records", partial(reading.respond, steps))
 
     def __call__(self, request: Request) -> Response | Reply[Response]:
         is_v3 = request.path.startswith("/v3")

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 
+from klamm.client.configs import TOPIC, Setting, describe_configs
+from klamm.client.producing import NewRecord, Producer, Results
 from klamm.registry.json_text import read_json
 from klamm.registry.records import TOPIC as SCHEMAS
 from klamm.rest.errors import RestError, topic_not_found
@@ -17,17 +19,19 @@ from klamm.server.security.topic_access import refused_topics, uncreatable_topic
 if TYPE_CHECKING:
     from klamm.http.message import Request
     from klamm.metadata.image.topics import TopicImage
-    from klamm.rest.cluster import Cluster
     from klamm.rest.schema_values import SchemaValues
     from klamm.runtime.steps import Work
+    from klamm.server.cluster_client import ClusterClient
 
 Json = dict[str, Any]
+
+_CREATION_ATTEMPTS: Final = 3
 
 
 class Call:
     """`path`: the named segments of the path."""
 
-    def __init__(self, request: Request, path: dict[str, str], cluster: Cluster, schemas: SchemaValues) -> None:
+    def __init__(self, request: Request, path: dict[str, str], cluster: ClusterClient, schemas: SchemaValues) -> None:
         self.request, self.path, self.cluster, self.schemas = request, path, cluster, schemas
         self.parameters = request.parameters()
 
@@ -42,21 +46,36 @@ class Call:
         """The media type of the body, without parameters and in lower case."""
         return self.request.headers.get("content-type", "").partition(";")[0].strip().lower()
 
+    def find_topic(self) -> TopicImage | None:
+        """The topic in the path."""
+        return self.cluster.image.topics.by_name.get(self.path["topic"])
+
     def topic(self) -> TopicImage:
-        """The topic in the path. Raises RestError."""
-        found = self.cluster.topic(self.path["topic"])
-        if found is None:
+        """The same for one that must exist. Raises RestError."""
+        topic = self.find_topic()
+        if topic is None:
             raise topic_not_found()
-        return found
+        return topic
 
     def topic_or_new(self) -> Work[TopicImage | None]:
-        """The topic in the path, which is created if the settings allow it. Raises RestError if the user may not."""
-        name, cluster = self.path["topic"], self.cluster
-        is_missing = cluster.topic(name) is None and cluster.broker.topics.auto_create
-        context = context_of(self.request)
-        if is_missing and uncreatable_topics(cluster.broker, context, [name]):
-            raise RestError(40301, f"{context.principal} needs the right to CREATE on TOPIC {name}")
-        return (yield from cluster.topic_or_new(name))
+        """The same for one that is created if the settings allow it. Raises RestError if the user may not."""
+        name, broker, context = self.path["topic"], self.cluster.broker, context_of(self.request)
+        # The first attempt after a deletion does not wait for the new topic.
+        for _ in range(_CREATION_ATTEMPTS):
+            if self.find_topic() is not None or not broker.topics.auto_create:
+                break
+            if uncreatable_topics(broker, context, [name]):
+                raise RestError(40301, f"{context.principal} needs the right to CREATE on TOPIC {name}")
+            yield from broker.topics.create([name])
+        return self.find_topic()
+
+    def configs(self, topic: str) -> Work[list[Setting]]:
+        return (yield from self.cluster.run(describe_configs(TOPIC, [topic], with_synonyms=True))).get(topic, [])
+
+    def produce(self, topic: TopicImage, records: list[NewRecord]) -> Work[Results]:
+        broker = self.cluster.broker
+        producer = Producer(topic.name, broker.entropy.randrange(len(topic.partitions)))
+        return self.cluster.run(producer.produce(records, broker.kafka_clock.time_ms()))
 
     def may_register(self) -> bool:
         """Whether the user may register schemas: the rule of the Schema Registry."""

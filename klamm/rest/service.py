@@ -7,10 +7,9 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
 from klamm.rest.api import RestApi
-from klamm.rest.cluster import Cluster
-from klamm.rest.reading import RecordReader
 from klamm.rest.schema_values import SchemaValues
 from klamm.runtime.steps import Scope
+from klamm.server.cluster_client import ClusterClient
 from klamm.server.http_services import HttpService
 from klamm.server.security.permissions import Operation, Resource, ResourceType
 
@@ -22,7 +21,7 @@ if TYPE_CHECKING:
     from klamm.runtime.reply import Reply
     from klamm.server.broker import Broker
 
-
+_TIMEOUT_MS: Final = 30_000
 _READ: Final = re.compile(r"/topics/(?P<topic>[^/]+)/records")
 _PRODUCED: Final = re.compile(r"(?:/v3/clusters/[^/]+)?/topics/(?P<topic>[^/]+)(?:/partitions/\d+)?(?:/records)?")
 
@@ -34,10 +33,9 @@ class RestService(HttpService):
     def __init__(self, broker: Broker, network: Network, registry: Handler | None) -> None:
         """`registry`: the Schema Registry of this broker, if it runs."""
         self._steps = Scope(broker.runtime.steps)
-        self._cluster = Cluster(broker)
-        self._reader = RecordReader(self._cluster, self._steps, broker.runtime)
+        self._cluster = ClusterClient(broker, "klamm-rest", _TIMEOUT_MS)
         self._schemas = SchemaValues(registry, broker.runtime)
-        self._api = RestApi(self._cluster, self._schemas, self._reader, self._steps)
+        self._api = RestApi(self._cluster, self._schemas, self._steps)
 
     def needs(self, request: Request) -> Sequence[tuple[Operation, Resource]]:
         """For records, the right on their topic is enough."""

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.client.offsets import EARLIEST, LATEST, list_offsets
+from klamm.client.producing import Appended, NewRecord
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.rest.call import Call, Json, as_object, check_fields, optional
 from klamm.rest.errors import RestError, from_kafka, partition_not_found, topic_not_found
-from klamm.rest.producing import Appended, NewRecord, produce
 from klamm.rest.values import ENCODERS, Encoder, encoded
 from klamm.runtime.steps import in_parts
-from klamm.server.cluster_client import EARLIEST, LATEST
 
 if TYPE_CHECKING:
     from klamm.metadata.image.partition import PartitionRegistration
@@ -41,7 +41,7 @@ def topics(call: Call) -> Work[list[str]]:
 
 def topic(call: Call) -> Work[Json]:
     found = call.topic()
-    configs = yield from call.cluster.configs(found.name)
+    configs = yield from call.configs(found.name)
     return {
         "name": found.name,
         "configs": {row.name: row.value for row in configs},
@@ -77,11 +77,11 @@ def _partition(index: int, registration: PartitionRegistration) -> Json:
 
 
 def offsets(call: Call) -> Work[Json]:
-    found, index = call.topic(), call.number("partition")
-    _registration(call, index)
-    first = yield from call.cluster.offsets(found, [index], EARLIEST)
-    last = yield from call.cluster.offsets(found, [index], LATEST)
-    return {"beginning_offset": first[index], "end_offset": last[index]}
+    key = call.topic().name, call.number("partition")
+    _registration(call, key[1])
+    first = yield from call.cluster.run(list_offsets([key], EARLIEST))
+    last = yield from call.cluster.run(list_offsets([key], LATEST))
+    return {"beginning_offset": first[key].offset, "end_offset": last[key].offset}
 
 
 def brokers(call: Call) -> Work[Json]:
@@ -118,7 +118,7 @@ def append(call: Call) -> Work[Json]:
         records.append(_record(row, number, only, encoders))
         if number % _RECORDS_PER_STEP == _RECORDS_PER_STEP - 1:
             yield
-    results = yield from produce(call.cluster, found, records)
+    results = yield from call.produce(found, records)
     rows_out = []
     for some in in_parts(results, _RECORDS_PER_STEP):
         rows_out += [_result(result) for result in some]

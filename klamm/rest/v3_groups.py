@@ -2,26 +2,20 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
+from klamm.client.groups import CLASSIC, CONSUMER, Group, Member, describe_group, group_lag, list_groups
 from klamm.kproto import errors
-from klamm.kproto.consumer_protocol import ConsumerProtocolAssignment
-from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.kproto.messages.consumer_group_describe import ConsumerGroupDescribeRequest
-from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
-from klamm.kproto.messages.list_groups import ListGroupsRequest
-from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
+from klamm.kproto.errors import KafkaError
 from klamm.rest.call import Call, Json
-from klamm.rest.cluster import check
 from klamm.rest.errors import RestError
 from klamm.rest.v3_resources import Links
 from klamm.runtime.steps import in_parts
 
 if TYPE_CHECKING:
-    from klamm.rest.cluster import Cluster
     from klamm.runtime.steps import Work
 
-_TYPES: Final = ("classic", "consumer")
+_TYPES: Final = (CONSUMER, CLASSIC)
 _LAGS_PER_STEP: Final = 100
 _STATES: Final = {
     "PreparingRebalance": "PREPARING_REBALANCE",
@@ -34,21 +28,6 @@ _STATES: Final = {
 }
 
 
-class Member(NamedTuple):
-    member_id: str
-    instance_id: str | None
-    client_id: str
-    assigned: frozenset[tuple[str, int]]
-
-
-class Group(NamedTuple):
-    group_id: str
-    kind: str
-    state: str
-    assignor: str
-    members: list[Member]
-
-
 class Lag(NamedTuple):
     topic: str
     partition: int
@@ -57,112 +36,55 @@ class Lag(NamedTuple):
     member: Member | None
 
 
-# -- reading
-
-
-def _list(cluster: Cluster) -> Work[dict[str, str]]:
-    """Group -> type."""
-    found = {}
-    for broker_id in cluster.coordinators():
-        response = yield from cluster.ask(broker_id, ListGroupsRequest(types_filter=list(_TYPES)))
-        if response.error_code:
-            raise KafkaError(response.error_code)
-        found.update({group.group_id: group.group_type for group in response.groups})
-    return found
-
-
-def _describe(cluster: Cluster, group_id: str, kind: str) -> Work[Group]:
-    if kind == "consumer":
-        request = ConsumerGroupDescribeRequest(group_ids=[group_id], include_authorized_operations=False)
-        (found,) = (yield from cluster.ask_coordinator(group_id, request)).groups
-        check(found)
-        members = [
-            Member(m.member_id, m.instance_id, m.client_id, _partitions(m.assignment.topic_partitions, "topic_name"))
-            for m in found.members
-        ]
-        return Group(group_id, kind, found.group_state, found.assignor_name, members)
-    (found,) = (yield from cluster.ask_coordinator(group_id, DescribeGroupsRequest(groups=[group_id]))).groups
-    check(found)
-    members = [Member(m.member_id, m.group_instance_id, m.client_id, _classic(m)) for m in found.members]
-    return Group(group_id, kind, found.group_state, found.protocol_data, members)
-
-
-def _partitions(topics: Any, name: str) -> frozenset[tuple[str, int]]:
-    return frozenset((getattr(topic, name), index) for topic in topics for index in topic.partitions)
-
-
-def _classic(member: Any) -> frozenset[tuple[str, int]]:
-    """The assignment of a member of a classic group, as its leader has sent it."""
-    data = bytes(member.member_assignment)
-    try:
-        decoded = ConsumerProtocolAssignment.decode_from(data, 2, min(int.from_bytes(data[:2], "big"), 3))[0]
-    except ProtocolError:
-        return frozenset()  # no consumer: for example a worker of Kafka Connect
-    return _partitions(decoded.assigned_partitions, "topic")
-
-
 def _group(call: Call) -> Work[Group]:
     """The group in the path. Raises RestError."""
-    group_id = call.path["group"]
-    kind = (yield from _list(call.cluster)).get(group_id)
-    if kind is None:
-        raise RestError(404, f"Consumer Group {group_id} could not be found.")
-    return (yield from _describe(call.cluster, group_id, kind))
+    try:
+        return (yield from call.cluster.run(describe_group(call.path["group"], _TYPES)))
+    except KafkaError as error:
+        if error.code == errors.GROUP_ID_NOT_FOUND:
+            raise RestError(404, f"Consumer Group {call.path['group']} could not be found.") from None
+        raise
 
 
-def _lags(cluster: Cluster, group: Group) -> Work[list[Lag]]:
-    wanted = OffsetFetchRequest.OffsetFetchRequestGroup(group_id=group.group_id, topics=None)
-    response = yield from cluster.ask_coordinator(group.group_id, OffsetFetchRequest(groups=[wanted]))
-    (found,) = response.groups
-    if found.error_code:
-        raise KafkaError(found.error_code)
-    names = {topic_id: topic.name for topic_id, topic in cluster.image.topics.by_id.items()}
-    committed = {
-        (topic.name or names.get(topic.topic_id, ""), row.partition_index): row.committed_offset
-        for topic in found.topics
-        for row in topic.partitions
-        if row.committed_offset >= 0
-    }
-    ends = yield from cluster.broker.end_offsets(committed)
-    owners = {partition: member for member in group.members for partition in member.assigned}
+def _lags(call: Call, group: Group) -> Work[list[Lag]]:
+    """Those of the partitions that have an offset and can be read."""
     return [
-        Lag(*key, committed[key], ends[key].offset, owners.get(key))
-        for key in sorted(committed)
-        if key in ends and not ends[key].error_code
+        Lag(*row.partition, row.committed.offset, row.end, row.member)
+        for row in (yield from call.cluster.run(group_lag(group)))
+        if row.committed is not None and row.end is not None
     ]
-
-
-# -- responses
 
 
 def groups(call: Call) -> Work[Json]:
     links, rows = Links(call), []
-    for group_id, kind in sorted((yield from _list(call.cluster)).items()):
+    for listed in (yield from call.cluster.run(list_groups())):
+        if listed.type not in _TYPES:
+            continue
         try:
-            group = yield from _describe(call.cluster, group_id, kind)
+            group = yield from call.cluster.run(describe_group(listed.group_id, [listed.type]))
         except KafkaError as error:
             if error.code != errors.GROUP_ID_NOT_FOUND:  # just deleted
                 raise
         else:
-            rows.append(_row(call.cluster, links, group))
+            rows.append(_row(links, group))
     return links.listing("KafkaConsumerGroupList", ("consumer-groups",), rows)
 
 
 def group(call: Call) -> Work[Json]:
     links = Links(call)
-    return _row(call.cluster, links, (yield from _group(call)))
+    return _row(links, (yield from _group(call)))
 
 
-def _row(cluster: Cluster, links: Links, group: Group) -> Json:
+def _row(links: Links, group: Group) -> Json:
     path = ("consumer-groups", group.group_id)
     fields = {
         "consumer_group_id": group.group_id,
         "is_simple": not group.assignor and not group.members,
         "partition_assignor": group.assignor,
         "state": _STATES.get(group.state, "UNKNOWN"),
-        "type": group.kind.upper(),
+        "type": group.type.upper(),
         "is_mixed_consumer_group": False,
-        "coordinator": links.related("brokers", cluster.coordinator(group.group_id)),
+        "coordinator": links.related("brokers", group.coordinator),
         "consumers": links.related(*path, "consumers"),
         "lag_summary": links.related(*path, "lag-summary"),
     }
@@ -188,7 +110,7 @@ def consumers(call: Call) -> Work[Json]:
 def lags(call: Call) -> Work[Json]:
     links, found = Links(call), (yield from _group(call))
     rows: list[Json] = []
-    for part in in_parts((yield from _lags(call.cluster, found)), _LAGS_PER_STEP):
+    for part in in_parts((yield from _lags(call, found)), _LAGS_PER_STEP):
         rows += [_lag(links, found.group_id, lag) for lag in part]
         yield
     return links.listing("KafkaConsumerLagList", ("consumer-groups", found.group_id, "lags"), rows)
@@ -197,7 +119,7 @@ def lags(call: Call) -> Work[Json]:
 def lag(call: Call) -> Work[Json]:
     links, found = Links(call), (yield from _group(call))
     wanted = (call.path["topic"], call.number("partition"))
-    for row in (yield from _lags(call.cluster, found)):
+    for row in (yield from _lags(call, found)):
         if (row.topic, row.partition) == wanted:
             return _lag(links, found.group_id, row)
     raise RestError(404, f"group {found.group_id} has no offset for {wanted[0]}-{wanted[1]}")
@@ -223,7 +145,7 @@ def _lag(links: Links, group_id: str, lag: Lag) -> Json:
 
 def lag_summary(call: Call) -> Work[Json]:
     links, found = Links(call), (yield from _group(call))
-    rows = yield from _lags(call.cluster, found)
+    rows = yield from _lags(call, found)
     if not rows:
         raise RestError(404, "Consumer group offsets could not be found.")
     worst = max(rows, key=lambda row: row.end - row.committed)

@@ -5,12 +5,12 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.client.producing import Appended, NewRecord
 from klamm.http.message import Response
 from klamm.kproto.errors import KafkaError
 from klamm.registry.json_text import compact_json
 from klamm.rest.call import Call, Json, as_object, check_fields, optional
 from klamm.rest.errors import RestError, from_kafka, partition_not_found
-from klamm.rest.producing import Appended, NewRecord, produce
 from klamm.rest.schema_values import KINDS
 from klamm.rest.v3_resources import Links
 from klamm.rest.values import ENCODERS, encoded, from_base64
@@ -50,7 +50,7 @@ def append(call: Call) -> Work[Response]:
             results.append(described)
     if not results:
         raise RestError(400, 'Bad Request: the body must have at least one record, such as {"value": {"data": 1}}')
-    appended = yield from produce(call.cluster, topic, [record for _, record in waiting])
+    appended = yield from call.produce(topic, [record for _, record in waiting])
     for count, ((number, _), result) in enumerate(zip(waiting, appended, strict=True), 1):
         results[number] = _result(links, topic.name, result, results[number])
         if not count % _RECORDS_PER_STEP:

@@ -4,16 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.client import configs as settings
+from klamm.client import topics as operations
+from klamm.client.configs import SOURCES, TOPIC_SOURCE, Setting
 from klamm.http.message import Response
-from klamm.kproto.errors import KafkaError
-from klamm.kproto.messages.create_partitions import CreatePartitionsRequest
-from klamm.kproto.messages.create_topics import CreateTopicsRequest
-from klamm.kproto.messages.delete_topics import DeleteTopicsRequest
-from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
-from klamm.kproto.schema import ZERO_UUID
 from klamm.rest.call import Call, Json, as_object, optional
-from klamm.rest.cluster import TOPIC, Config, check
-from klamm.rest.errors import RestError, from_kafka, partition_not_found
+from klamm.rest.errors import BAD_REQUEST, RestError, partition_not_found
 from klamm.rest.v3_resources import Links
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
@@ -23,19 +19,6 @@ if TYPE_CHECKING:
     from klamm.metadata.image.topics import TopicImage
     from klamm.runtime.steps import Work
 
-_SOURCES: Final = {
-    1: "DYNAMIC_TOPIC_CONFIG",
-    2: "DYNAMIC_BROKER_CONFIG",
-    3: "DYNAMIC_DEFAULT_BROKER_CONFIG",
-    4: "STATIC_BROKER_CONFIG",
-    5: "DEFAULT_CONFIG",
-    6: "DYNAMIC_BROKER_LOGGER_CONFIG",
-}
-_OF_TOPIC: Final = 1
-_SET: Final = 0
-_DELETE: Final = 1
-_OPERATIONS: Final = {"SET": _SET, "DELETE": _DELETE}
-_TIMEOUT_MS: Final = 30_000
 _NO_CONTENT: Final = Response(204)
 
 
@@ -117,7 +100,7 @@ def topic(call: Call) -> Work[Json]:
 
 def _existing(call: Call) -> TopicImage:
     """The topic in the path. Raises RestError, with another code than version 2."""
-    found = call.cluster.topic(call.path["topic"])
+    found = call.find_topic()
     if found is None:
         raise RestError(40403, "This server does not host this topic-partition.")
     return found
@@ -153,34 +136,28 @@ def create_topic(call: Call) -> Work[tuple[int, Json]]:
         entry = as_object(row, f"configs[{number}]")
         value = entry.get("value")
         configs.append((str(entry.get("name")), value if value is None else _text(value)))
-    creatable = CreateTopicsRequest.CreatableTopic
     count = optional(body, "partitions_count", int, "a number")
     replicas = optional(body, "replication_factor", int, "a number")
-    wanted = creatable(
-        name=name,
-        num_partitions=-1 if count is None else count,
-        replication_factor=-1 if replicas is None else replicas,
-        assignments=_assignments(body),
-        configs=[creatable.CreatableTopicConfig(name=key, value=value) for key, value in configs],
-    )
     is_checked_only = bool(optional(body, "validate_only", bool, "true or false"))
-    request = CreateTopicsRequest(topics=[wanted], timeout_ms=_TIMEOUT_MS, validate_only=is_checked_only)
-    response = yield from call.cluster.ask_controller(request)
-    check(response.topics[0])
-    (result,) = response.topics
-    created = _described(links, name, result.num_partitions, result.replication_factor)
-    return 200 if is_checked_only else 201, created
+    creation = operations.create_topic(
+        name,
+        partitions=-1 if count is None else count,
+        replication_factor=-1 if replicas is None else replicas,
+        config=configs,
+        assignments=_assignments(body),
+        validate_only=is_checked_only,
+    )
+    return 200 if is_checked_only else 201, _described(links, name, *(yield from call.cluster.run(creation)))
 
 
-def _assignments(body: Json) -> list[Any]:
-    row = CreateTopicsRequest.CreatableTopic.CreatableReplicaAssignment
+def _assignments(body: Json) -> list[tuple[int, list[int]]]:
     rows = []
     for number, entry in enumerate(optional(body, "replicas_assignments", list, "a list") or ()):
         tree = as_object(entry, f"replicas_assignments[{number}]")
         partition, ids = optional(tree, "partition_id", int, "a number"), optional(tree, "broker_ids", list, "a list")
         if partition is None or not ids or not all(isinstance(each, int) for each in ids):
             raise RestError(400, f"Bad Request: replicas_assignments[{number}] needs partition_id and broker_ids")
-        rows.append(row(partition_index=partition, broker_ids=ids))
+        rows.append((partition, ids))
     return rows
 
 
@@ -195,18 +172,13 @@ def update_topic(call: Call) -> Work[Json]:
     count = optional(call.body(), "partitions_count", int, "a number")
     if count is None:
         raise RestError(400, "Bad Request: partitions_count is required")
-    wanted = CreatePartitionsRequest.CreatePartitionsTopic(name=found.name, count=count, assignments=None)
-    request = CreatePartitionsRequest(topics=[wanted], timeout_ms=_TIMEOUT_MS, validate_only=False)
-    response = yield from call.cluster.ask_controller(request)
-    check(response.results[0])
+    yield from call.cluster.run(operations.add_partitions(found.name, count))
     return _topic(links, _existing(call)) | {"partitions_count": count}
 
 
 def delete_topic(call: Call) -> Work[Response]:
     Links(call)
-    state = DeleteTopicsRequest.DeleteTopicState(name=_existing(call).name, topic_id=ZERO_UUID)
-    response = yield from call.cluster.ask_controller(DeleteTopicsRequest(topics=[state], timeout_ms=_TIMEOUT_MS))
-    check(response.responses[0])
+    yield from call.cluster.run(operations.delete_topics([_existing(call).name]))
     return _NO_CONTENT
 
 
@@ -271,31 +243,31 @@ def replicas(call: Call) -> Work[Json]:
 
 def configs(call: Call) -> Work[Json]:
     links, name = Links(call), _existing(call).name
-    found = yield from call.cluster.configs(name)
+    found = yield from call.configs(name)
     rows = [_config(links, name, row) for row in found]
     return links.listing("KafkaTopicConfigList", ("topics", name, "configs"), rows)
 
 
 def config(call: Call) -> Work[Json]:
     links, name = Links(call), _existing(call).name
-    for row in (yield from call.cluster.configs(name)):
+    for row in (yield from call.configs(name)):
         if row.name == call.path["name"]:
             return _config(links, name, row)
     raise RestError(404, f"Config {call.path['name']} cannot be found for topic {name}.")
 
 
-def _config(links: Links, topic_name: str, row: Config) -> Json:
+def _config(links: Links, topic_name: str, row: Setting) -> Json:
     path = ("topics", topic_name, "configs", row.name)
     fields = {
         "topic_name": topic_name,
         "name": row.name,
         "value": row.value,
-        "is_default": row.config_source != _OF_TOPIC,
+        "is_default": row.config_source != TOPIC_SOURCE,
         "is_read_only": row.read_only,
         "is_sensitive": row.is_sensitive,
-        "source": _SOURCES.get(row.config_source, "UNKNOWN"),
+        "source": SOURCES.get(row.config_source, "UNKNOWN"),
         "synonyms": [
-            {"name": each.name, "value": each.value, "source": _SOURCES.get(each.source, "UNKNOWN")}
+            {"name": each.name, "value": each.value, "source": SOURCES.get(each.source, "UNKNOWN")}
             for each in row.synonyms
         ],
     }
@@ -306,13 +278,11 @@ def set_config(call: Call) -> Work[Response]:
     body = call.body()
     if "value" not in body:
         raise RestError(400, "Bad Request: value is required")
-    value = body["value"]
-    change = (call.path["name"], _DELETE if value is None else _SET, None if value is None else _text(value))
-    return (yield from _alter(call, [change], False))
+    return (yield from _alter(call, [(call.path["name"], None if body["value"] is None else _text(body["value"]))]))
 
 
 def reset_config(call: Call) -> Work[Response]:
-    return (yield from _alter(call, [(call.path["name"], _DELETE, None)], False))
+    return (yield from _alter(call, [(call.path["name"], None)]))
 
 
 def alter_configs(call: Call) -> Work[Response]:
@@ -320,31 +290,19 @@ def alter_configs(call: Call) -> Work[Response]:
     body, changes = call.body(), []
     for number, row in enumerate(optional(body, "data", list, "a list") or ()):
         entry = as_object(row, f"data[{number}]")
-        operation = _OPERATIONS.get(str(entry.get("operation") or "SET").upper())
-        if operation is None or not entry.get("name"):
+        operation, value = str(entry.get("operation") or "SET").upper(), entry.get("value")
+        if operation not in ("SET", "DELETE") or not entry.get("name"):
             raise RestError(400, f"Bad Request: data[{number}] needs a name, and the operation SET or DELETE")
-        value = entry.get("value")
-        changes.append((str(entry["name"]), operation, None if value is None else _text(value)))
+        if operation == "SET" and value is None:
+            raise RestError(BAD_REQUEST, f"data[{number}] sets {entry['name']} without a value")
+        changes.append((str(entry["name"]), _text(value) if operation == "SET" else None))
     if not changes:
         raise RestError(400, "Bad Request: data must list the settings to change")
     return (yield from _alter(call, changes, bool(optional(body, "validate_only", bool, "true or false"))))
 
 
-def _alter(call: Call, changes: list[tuple[str, int, str | None]], is_checked_only: bool) -> Work[Response]:
+def _alter(call: Call, changes: list[tuple[str, str | None]], is_checked_only: bool = False) -> Work[Response]:
     Links(call)
-    resource = IncrementalAlterConfigsRequest.AlterConfigsResource
-    wanted = resource(
-        resource_type=TOPIC,
-        resource_name=_existing(call).name,
-        configs=[
-            resource.AlterableConfig(name=name, config_operation=operation, value=value)
-            for name, operation, value in changes
-        ],
-    )
-    request = IncrementalAlterConfigsRequest(resources=[wanted], validate_only=is_checked_only)
-    response = yield from call.cluster.ask_here(request)
-    try:
-        check(response.responses[0])
-    except KafkaError as error:
-        raise from_kafka(error) from None
+    name = _existing(call).name
+    yield from call.cluster.run(settings.alter_configs(settings.TOPIC, name, changes, validate_only=is_checked_only))
     return _NO_CONTENT

@@ -1,36 +1,42 @@
-"""Sends requests to the whole cluster on behalf of a service of a broker, such as the console.
+"""Runs the operations of `klamm.client` inside a broker, for its HTTP services.
 
-Records are read and written for a user. Their requests take the steps of that user's Kafka requests on this broker
-(`network/call.py`), also if another broker leads the partition.
+Leaders and coordinators come from the metadata image. A request for a user takes the steps of that user's Kafka
+requests on this broker (`network/call.py`), also if another broker gets it.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
 from copy import copy
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
+from klamm.client.operation import Backoff, FindCoordinator, FindLeaders, Offload, Send, TopicLeaders
 from klamm.coordinators.groups.group_coordinator import GROUP_METADATA_TOPIC
 from klamm.kproto import apis, errors
-from klamm.kproto.errors import KafkaError
+from klamm.kproto.codec import encode_in_steps
+from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.request import ANONYMOUS, RequestContext
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Scope
+from klamm.runtime.steps import Scope, waited
 from klamm.server.network.call import Call, counted_header
 from klamm.server.network.policies import NO_POLICIES
 from klamm.server.quotas.connection_quotas import canonical
 
 if TYPE_CHECKING:
+    from klamm.client.operation import Operation
     from klamm.http.message import Request
-    from klamm.kproto.schema import Message
+    from klamm.kproto.schema import Message, RecordBytes
     from klamm.metadata.image.image import MetadataImage
+    from klamm.metadata.image.topics import TopicImage
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.network.broker_channels import BrokerChannel
 
-LATEST: Final = -1
-EARLIEST: Final = -2
-MAX_TIMESTAMP: Final = -3
+R = TypeVar("R")
+
+_RETRIES_MS: Final = 10_000
+"""For how long an operation tries again after a leader or coordinator has moved."""
 
 
 def context_of(request: Request, client_id: str | None = None, api_key: int = -1, version: int = 0) -> RequestContext:
@@ -38,8 +44,24 @@ def context_of(request: Request, client_id: str | None = None, api_key: int = -1
     return RequestContext(api_key, version, client_id, canonical(request.peer), "", -1, request.principal or ANONYMOUS)
 
 
+class _Leaders(Mapping[int, int]):
+    """Partition -> leader, without a copy: a topic may have thousands, and each request looks them up."""
+
+    def __init__(self, topic: TopicImage) -> None:
+        self._partitions = topic.partitions
+
+    def __getitem__(self, index: int) -> int:
+        return self._partitions[index].leader
+
+    def __iter__(self) -> Iterator[int]:
+        return iter(self._partitions)
+
+    def __len__(self) -> int:
+        return len(self._partitions)
+
+
 class ClusterClient:
-    """All requests raise KafkaError."""
+    """The driver. It creates no topic for `FindLeaders`."""
 
     def __init__(self, broker: Broker, client_id: str, timeout_ms: float) -> None:
         self.broker = broker
@@ -49,9 +71,15 @@ class ClusterClient:
         self._user: Request | None = None
 
     def for_user(self, request: Request) -> Self:
-        """This client with the same connections, for the records of the user who has sent `request`."""
+        """This client with the same connections, for the user who has sent `request`. Records need a user."""
         client = copy(self)
         client._user = request
+        return client
+
+    def with_own_connections(self) -> Self:
+        """For requests that wait, as they hold up later ones on their connection. The caller closes the result."""
+        client = copy(self)
+        client._open, client._steps = {}, Scope(self.broker.runtime.steps)
         return client
 
     @property
@@ -63,65 +91,107 @@ class ClusterClient:
         for channel in self._open.values():
             channel.close()
 
-    def send(self, broker_id: int, request: Message) -> Reply[Message]:
-        if broker_id < 0:
-            raise KafkaError(errors.LEADER_NOT_AVAILABLE)
-        if request.__schema__.key not in (apis.PRODUCE, apis.FETCH):
-            return self._send(broker_id, request)
-        reply = self._steps.begin(self._send_for_user(broker_id, request))
-        assert isinstance(reply, Reply)
-        return reply
-
-    def _send_for_user(self, broker_id: int, request: Any) -> Work[Message]:
-        """A client over its quota waits before its next request. HTTP has no such means, so the response waits."""
-        broker, api = self.broker, apis.APIS[request.__schema__.key]
-        assert self._user is not None
-        yield  # so that an error is that of the reply
-        context = context_of(self._user, self._client_id, api.key, api.high)
-        policies = (broker.policies or NO_POLICIES).of(context)
-        topics = getattr(request, "topic_data", ())
-        size = sum(len(partition.records) for topic in topics for partition in topic.partition_data)
-        handler = None
-        if broker.brokers.local(broker_id) is None:  # that broker has its own fault rules
-            policies, handler = policies._replace(faults=None, observers=()), partial(self._send, broker_id)
-        call = Call(broker, counted_header(broker, context), policies, size)
-        response: Any = yield from call.serve_decoded(request, handler)
-        if response.throttle_time_ms:
-            yield self.delay(response.throttle_time_ms)
-        if code := getattr(response, "error_code", errors.NONE):
-            raise KafkaError(code)
-        return response  # type: ignore[no-any-return]
-
-    def _send(self, broker_id: int, request: Message) -> Reply[Message]:
-        channel = self._open.get(broker_id)
-        if channel is None:
-            channel = self._open[broker_id] = self.broker.brokers.open(broker_id, self._client_id, self._timeout_ms)
-        return channel.send(request)
-
-    def ask(self, broker_id: int, request: Message) -> Work[Any]:
-        return (yield self.send(broker_id, request))
-
-    def ask_controller(self, request: Message) -> Work[Any]:
-        return (yield self.broker.controller.send(request))
-
-    def ask_coordinator(self, group_id: str, request: Message) -> Work[Any]:
-        return self.ask(self.coordinator(group_id), request)
-
-    def coordinator(self, group_id: str) -> int:
-        """The broker that coordinates a group."""
-        topic = self.image.topics.by_name.get(GROUP_METADATA_TOPIC)
-        if topic is None:
-            raise KafkaError(errors.GROUP_ID_NOT_FOUND, f"Consumer Group {group_id} could not be found.")
-        return topic.partitions[self.broker.groups.partition_for(group_id)].leader
-
-    def coordinators(self) -> list[int]:
-        """The brokers that coordinate groups."""
-        topic = self.image.topics.by_name.get(GROUP_METADATA_TOPIC)
-        leaders = () if topic is None else {partition.leader for partition in topic.partitions.values()}
-        return sorted(leader for leader in leaders if leader >= 0)
-
     def delay(self, time_ms: float) -> Reply[None]:
         """Resolves after some time."""
         reply: Reply[None] = Reply()
         self.broker.clock.call_later(time_ms, partial(reply.resolve, None))
         return reply
+
+    def run(self, operation: Operation[R]) -> Work[R]:
+        """The result of an operation. Raises KafkaError."""
+        resume: Any = partial(operation.send, None)
+        while True:
+            try:
+                needed = resume()
+            except StopIteration as done:
+                return done.value  # type: ignore[no-any-return]
+            try:
+                resume = partial(operation.send, (yield from self._provide(needed)))
+            except Exception as error:
+                resume = partial(operation.throw, error)
+
+    def _provide(self, needed: Any) -> Work[Any]:
+        topics = self.image.topics.by_name
+        match needed:
+            case None:
+                return (yield)
+            case Send():
+                return (yield from self._send(*needed))
+            case list():
+                return (yield from self._send_all(needed))
+            case FindLeaders(names):
+                unknown = KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION)
+                return {
+                    name: TopicLeaders(topics[name].topic_id, _Leaders(topics[name])) if name in topics else unknown
+                    for name in names
+                }
+            case FindCoordinator(group_id, is_creating):
+                return (yield from self._coordinator(group_id, is_creating))
+            case Backoff():
+                pause_ms = needed.pause_ms(self.broker.clock.monotonic_ms(), _RETRIES_MS)
+                if pause_ms is not None:
+                    yield self.delay(pause_ms)
+                return pause_ms is not None
+            case Offload(function):
+                return (yield self.broker.runtime.in_thread(function, self._client_id.removeprefix("klamm-")))
+        offsets = topics.get(GROUP_METADATA_TOPIC)  # for FindCoordinators
+        return [] if offsets is None else sorted(set(_Leaders(offsets).values()) - {-1})
+
+    def _coordinator(self, group_id: str, is_creating: bool) -> Work[int]:
+        if GROUP_METADATA_TOPIC not in self.image.topics.by_name:
+            if not is_creating:
+                raise KafkaError(errors.GROUP_ID_NOT_FOUND)
+            yield from self.broker.topics.create([GROUP_METADATA_TOPIC])
+        topic = self.image.topics.by_name.get(GROUP_METADATA_TOPIC)
+        leader = -1 if topic is None else topic.partitions[self.broker.groups.partition_for(group_id)].leader
+        if leader < 0:
+            raise KafkaError(errors.COORDINATOR_NOT_AVAILABLE)
+        return leader
+
+    def _send_all(self, requests: list[Send]) -> Work[list[Message | KafkaError]]:
+        def result(send: Send) -> Work[list[Message | KafkaError]]:
+            try:
+                return [(yield from self._send(*send))]
+            except KafkaError as error:
+                return [error]  # in a list, or the reply would raise it
+
+        results: list[Message | KafkaError] = []
+        for pending in [self._steps.begin(result(send)) for send in requests]:
+            results += yield from waited(pending)
+        return results
+
+    def _send(self, destination: int, request: Message, newest: int | None) -> Work[Message]:
+        broker, api = self.broker, apis.APIS[request.__schema__.key]
+        destination, version = broker.node_id if destination < 0 else destination, min(newest or api.high, api.high)
+        parts: list[RecordBytes] = []
+        try:  # for its size, and because a handler relies on values that fit their fields
+            yield from encode_in_steps(request, parts, version)
+        except ProtocolError as error:
+            is_text = isinstance(error.__context__, UnicodeEncodeError)  # JSON can have half of a surrogate pair
+            reason = "the request has a string that is not valid Unicode" if is_text else str(error)
+            raise KafkaError(errors.INVALID_REQUEST, reason) from None
+        yield
+        context = RequestContext(api.key, version, self._client_id, "", "", connection_id=-1)
+        policies = NO_POLICIES
+        if self._user is not None:
+            context = context_of(self._user, self._client_id, api.key, version)
+            policies = (broker.policies or NO_POLICIES).of(context)
+        if api.key in (apis.PRODUCE, apis.FETCH):
+            assert self._user is not None
+        else:  # for all but records, the service has checked that its user is an administrator
+            policies = policies._replace(authorizer=None)
+        header, handler = counted_header(broker, context), None
+        if header.route.is_forwarded:
+            handler = broker.controller.send
+        elif broker.brokers.local(destination) is None:  # that broker has its own fault rules and observers
+            policies = policies._replace(faults=None, observers=())
+            handler = partial(self._channel(destination).send, version=None if newest is None else version)
+        response = yield from Call(broker, header, policies, sum(map(len, parts))).serve_decoded(request, handler)
+        if throttle_ms := getattr(response, "throttle_time_ms", 0):
+            yield self.delay(throttle_ms)  # a client on a socket would wait before its next request
+        return response
+
+    def _channel(self, broker_id: int) -> BrokerChannel:
+        if broker_id not in self._open:
+            self._open[broker_id] = self.broker.brokers.open(broker_id, self._client_id, self._timeout_ms)
+        return self._open[broker_id]

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors
 from klamm.kproto.codec import decode_in_steps, encode_in_steps
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.frame import response_prefix
-from klamm.kproto.schema import Message, RecordBytes
+from klamm.kproto.schema import Message, RecordBytes, Struct
+from klamm.runtime.steps import Pace
 from klamm.server.network.error_responses import error_response_in_steps
 
 if TYPE_CHECKING:
@@ -74,13 +75,27 @@ def _encode(response: Message, route: Route, version: int, correlation_id: int) 
 def decoded_response(response: Message | bytes, route: Route, version: int) -> Work[Message]:
     """The response as a client reads it. Handlers may have encoded it, or the elements of its arrays."""
     if isinstance(response, Message):
-        arrays = (getattr(response, field.name) for field in response.__schema__.fields if field.array and field.struct)
-        if all(rows is None or (type(rows) is list and bytes not in map(type, rows)) for rows in arrays):
+        if not (yield from _has_encoded_parts(response)):
             return response
         parts: list[RecordBytes] = []
         yield from encode_in_steps(response, parts, version)
         response = b"".join(parts)
     return (yield from decode_in_steps(route.response, response, 0, version))[0]  # type: ignore[no-any-return]
+
+
+def _has_encoded_parts(response: Message) -> Work[bool]:
+    structs: list[Any] = [response]
+    pace = Pace(256)
+    while structs:
+        struct = structs.pop()
+        if not isinstance(struct, Struct):
+            return True
+        for field in struct.__schema__.fields:
+            if field.array and field.struct and (rows := getattr(struct, field.name)):
+                structs += rows if isinstance(rows, list | tuple) else [rows]
+        if pace.is_over():
+            yield
+    return False
 
 
 def too_large() -> KafkaError:

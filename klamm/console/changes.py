@@ -1,0 +1,133 @@
+"""The part of the API that changes topics and groups. Each function takes the client of the request's user."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from klamm.client import groups, topics
+from klamm.client.configs import TOPIC, alter_configs
+from klamm.client.offsets import Position
+from klamm.client.operation import Backoff, Operation
+from klamm.console.errors import ConsoleError
+from klamm.console.groups import existing
+from klamm.console.parameters import time_of
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.metadata.image.image import TOPIC_RESOURCE
+
+if TYPE_CHECKING:
+    from klamm.console.cluster import Cluster
+    from klamm.console.parameters import Parameters
+    from klamm.runtime.steps import Work
+
+Json = dict[str, Any]
+
+
+def create_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
+    """Returns when the topic can be used."""
+    settings, name = _settings(parameters), parameters.text("name")
+    partitions, replicas = parameters.number("partitions", -1, -1), parameters.number("replicas", -1, -1)
+    return (yield from _create(cluster, name, partitions, replicas, settings))
+
+
+def _create(
+    cluster: Cluster, name: str, partitions: int, replicas: int, settings: Mapping[str, str | None]
+) -> Work[Json]:
+    creation = topics.create_topic(name, partitions=partitions, replication_factor=replicas, config=settings.items())
+    yield from cluster.run(creation)
+    if not (yield from cluster.run(topics.await_topics([name]))):
+        raise ConsoleError(504, f"{name} is created, but has no leaders yet")
+    return {"name": name}
+
+
+def delete_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
+    name = cluster.topic(parameters.text("name")).name
+    if not cluster.broker.config.bool("delete.topic.enable"):
+        raise KafkaError(errors.TOPIC_DELETION_DISABLED)
+    topic_id = cluster.topic(name).topic_id
+    yield from cluster.run(topics.delete_topics([name]))
+    # By its id, as a client may have the topic created again at once.
+    if not (yield from cluster.run(_until_gone(cluster, topic_id))):
+        raise ConsoleError(504, f"{name} is deleted, but this broker still has it")
+    return {"name": name}
+
+
+def _until_gone(cluster: Cluster, topic_id: bytes) -> Operation[bool]:
+    backoff = Backoff()
+    while topic_id in cluster.image.topics.by_id:
+        if not (yield backoff):
+            return False
+    return True
+
+
+def recreate_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
+    """Delete a topic, and create it again with as many partitions and the same settings."""
+    topic = cluster.topic(parameters.text("name"))
+    settings = dict(cluster.image.config(TOPIC_RESOURCE, topic.name))
+    replicas = max(len(partition.replicas) for partition in topic.partitions.values())
+    yield from delete_topic(cluster, parameters)
+    return (yield from _create(cluster, topic.name, len(topic.partitions), replicas, settings))
+
+
+def add_partitions(cluster: Cluster, parameters: Parameters) -> Work[Json]:
+    name = cluster.topic(parameters.text("name")).name
+    yield from cluster.run(topics.add_partitions(name, parameters.number("partitions", low=1)))
+    return {"name": name}
+
+
+def configure_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
+    """Change settings. A value of null removes the topic's own one."""
+    name = cluster.topic(parameters.text("name")).name
+    yield from cluster.run(alter_configs(TOPIC, name, _settings(parameters).items()))
+    return {"name": name}
+
+
+def empty_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
+    name = cluster.topic(parameters.text("name")).name
+    yield from cluster.run(topics.empty_topic(name))
+    return {"name": name}
+
+
+def _settings(parameters: Parameters) -> dict[str, str | None]:
+    settings = parameters.get("settings") or {}
+    if not isinstance(settings, dict) or not all(isinstance(value, str | None) for value in settings.values()):
+        raise ConsoleError(400, "settings must be an object with strings as values")
+    return settings
+
+
+def reset_offsets(cluster: Cluster, parameters: Parameters) -> Work[Json]:
+    """Move a group's offsets in a topic; with `preview` only show the result. A missing group is created."""
+    group_id, indexes = parameters.text("group"), parameters.numbers("partitions") or ()
+    topic = cluster.topic(parameters.text("topic"), *indexes)
+    partitions = [(topic.name, index) for index in indexes or sorted(topic.partitions)]
+    positions = dict.fromkeys(partitions, _position(parameters.text("to")))
+    moves = yield from cluster.run(groups.reset_offsets(group_id, positions, is_preview=parameters.flag("preview")))
+    rows = [
+        {"topic": name, "partition": index, "before": before, "after": after}
+        for (name, index), (before, after) in moves.items()
+    ]
+    return {"group": group_id, "offsets": rows}
+
+
+def _position(to: str) -> Position:
+    name, _, text = to.partition(":")
+    if to in ("earliest", "latest"):
+        return Position("earliest" if to == "earliest" else "latest")
+    if name == "time":
+        return Position("time", time_of(text))
+    if name not in ("offset", "by") or not text.removeprefix("-").isdecimal() or len(text) > 19:
+        raise ConsoleError(400, f"{to!r} is not a position: use earliest, latest, offset:N, time:T or by:N")
+    return Position("shift" if name == "by" else "offset", int(text))
+
+
+def forget_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
+    """Delete the offsets of a group in one topic."""
+    group = yield from existing(cluster, parameters.text("group"))
+    yield from cluster.run(groups.forget_topic(group, parameters.text("topic")))
+    return {"group": group.group_id}
+
+
+def delete_group(cluster: Cluster, parameters: Parameters) -> Work[Json]:
+    yield from cluster.run(groups.delete_group(parameters.text("group")))
+    return {"group": parameters.text("group")}
