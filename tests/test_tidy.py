@@ -27,6 +27,18 @@ FILES = re.compile(
 )
 FILES_ALLOWED = ("log/disk/disk.py", "system/", "cli/", "launch/", "testing/", "presets/", "server/security/")
 """Certificates and login modules are files of the administrator, not of the log."""
+# Calls that only some operating systems have. `mypy --platform win32` finds missing names, but not other behaviour.
+SYSTEM_CALLS = re.compile(
+    r"\b(?:import|from) (?:fcntl|resource|select|signal|termios|pwd|grp|msvcrt)\b"
+    r"|\bos\.(?:pread|pwrite|fsync|posix_\w+|statvfs|sysconf|getppid|fork|kill|killpg|setsid|O_DIRECTORY)\b"
+    r"|\bmmap\.mmap\(|\bSO_REUSE\w+|\bstart_new_session\b|\badd_signal_handler\b"
+)
+SYSTEM_ALLOWED = ("system/", "cli/", "testing/", "launch/", "metrics/process_metrics.py")
+# A node must know its threads and its long work, to stop them and to say whether it is idle.
+OWN_WORK = re.compile(
+    r"\bthreading\.Thread\(|\bto_thread\(|\brun_in_executor\(|Executor\(|\b(?:Steps|ThreadIo|LanesIo)\("
+)
+OWN_WORK_ALLOWED = ("runtime/", "cli/", "testing/", "launch/", "system/processes.py")
 
 
 def name_of(path: Path) -> str:
@@ -62,6 +74,10 @@ def test_source(path: Path) -> None:
     if not name.startswith(FILES_ALLOWED):
         found = FILES.search(code)
         assert found is None, f"{found and found[0]}: files are opened in log/disk/disk.py"
+    if not name.startswith(SYSTEM_ALLOWED):
+        assert SYSTEM_CALLS.findall(code) == [], "such calls belong in klamm/system/"
+    if not name.startswith(OWN_WORK_ALLOWED):
+        assert OWN_WORK.findall(code) == [], "threads and steps come from the node's Runtime"
     assert "TODO" not in text
     assert "FIXME" not in text
 

@@ -49,7 +49,7 @@ from klamm.server.start_watch import StartWatch, no_leader
 
 if TYPE_CHECKING:
     from klamm.log.cleaner.child import CleanerChild
-    from klamm.log.dirs.loading import Loading, Progress
+    from klamm.log.dirs.loading import Progress
     from klamm.log.disk.disk import Disk
     from klamm.log.log_config import LogConfig
     from klamm.server.broker import Broker
@@ -99,7 +99,6 @@ class Node:
         self._services: list[Service] = []
         self._started: list[Service] = []
         self._registrar: ControllerRegistrar | None = None
-        self._loading: Loading | None = None
         self.failed: asyncio.Future[str]
         """Resolved with the reason when the node cannot continue; its owner must then `halt` it if it has started."""
         self._starting: asyncio.Task[None] | None = None
@@ -133,8 +132,6 @@ class Node:
             await self._start_on(self.log_dirs)
         except BaseException as error:
             task, self._starting = self._starting, None
-            if self._loading is not None:
-                self._loading.stop()
             await self._stop_services()
             await self._close_listeners()
             if self._has_metadata:
@@ -301,12 +298,15 @@ class Node:
         lost.check(survey)
         self._is_writing = True
         log_dirs.format(self.broker.cluster_id, node_id)
-        self._loading = log_dirs.begin_load(survey, config_of, self._progress)
-        loaded: Reply[None] = Reply()
-        log_dirs.flusher.submit(self._loading.run, loaded.resolve)
-        await loaded
-        log_dirs.finish_load(self._loading)
-        self._loading = None
+        loading = log_dirs.begin_load(survey, config_of, self._progress)
+        io = self._disk_io("klamm-recovery", loading.threads)
+        try:
+            if isinstance(loaded := self.runtime.steps.begin(loading.run(io)), Reply):
+                await loaded
+        finally:
+            loading.stop()  # if the start was cancelled
+            io.close()
+        log_dirs.finish_load(loading)
 
     # --- events for the services
 

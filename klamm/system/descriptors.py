@@ -9,11 +9,11 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
-import resource
 import threading
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Final, TypeVar
+
+from klamm.system.calls import SYSTEM
 
 T = TypeVar("T")
 
@@ -28,14 +28,8 @@ _PAUSES_MAX: Final = 200
 
 def raise_descriptor_limit(up_to: int = USEFUL_MAX) -> None:
     """Raise the soft limit towards the hard one, as Java does. The usual 256 or 1,024 are too few for a broker."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    for wanted in (up_to, OPEN_MAX):
-        limit = wanted if hard == resource.RLIM_INFINITY else min(hard, wanted)
-        if soft == resource.RLIM_INFINITY or soft >= limit:
-            return
-        with suppress(OSError, ValueError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
-            return
+    if not SYSTEM.raise_descriptor_limit(up_to):
+        SYSTEM.raise_descriptor_limit(OPEN_MAX)
 
 
 def is_short(error: BaseException | None) -> bool:
@@ -55,8 +49,7 @@ class Descriptors:
     def reserve(self, count: int | None = None) -> None:
         """Reserve `count` file descriptors, by default an eighth of the process's limit and at most 32."""
         if count is None:
-            soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-            count = _RESERVE_MAX if soft == resource.RLIM_INFINITY else min(_RESERVE_MAX, soft // 8)
+            count = min(_RESERVE_MAX, SYSTEM.descriptor_limit() // 8)
         with self._lock:
             self._count = count
             self._fill()
@@ -66,15 +59,15 @@ class Descriptors:
     def _fill(self) -> None:
         try:
             if self._null < 0:
-                self._null = os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC)
+                self._null = os.open(os.devnull, os.O_RDONLY)
             while len(self._spares) < self._count:
                 self._spares.append(os.dup(self._null))
         except OSError:
             pass  # closing files refills the reserve
 
     def open(self, path: str, flags: int, mode: int = 0o644) -> int:
-        """Like `os.open`, with O_CLOEXEC."""
-        return self._do(lambda: os.open(path, flags | os.O_CLOEXEC, mode))
+        """Like `os.open`."""
+        return self._do(lambda: SYSTEM.open_file(path, flags, mode))
 
     def use(self, call: Callable[[], T]) -> T:
         """Returns the result of a call that opens and closes files itself."""

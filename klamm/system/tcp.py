@@ -10,12 +10,13 @@ import asyncio
 import errno
 import logging
 import os
-import resource
 import socket
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, cast
+
+from klamm.system.calls import SYSTEM
 
 log = logging.getLogger(__name__)
 
@@ -44,18 +45,13 @@ _PAUSED, _SHORT = 1, 2
 
 def descriptors_for_clients() -> int:
     """The number of descriptors that connections can use: a quarter is reserved for files."""
-    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return 1 << 62 if soft == resource.RLIM_INFINITY else soft - min(soft // 4, _RESERVED_DESCRIPTORS_MAX)
+    limit = SYSTEM.descriptor_limit()
+    return limit - min(limit // 4, _RESERVED_DESCRIPTORS_MAX)
 
 
 def not_a_host(host: str) -> OSError:
     """The error for an invalid host name: Python raises UnicodeError for labels of 0 or more than 63 characters."""
     return OSError(errno.EADDRNOTAVAIL, f"{host!r} is not a valid host name")
-
-
-async def machine_name() -> str:
-    """The name of this machine in its network, as far as it knows."""
-    return await asyncio.get_running_loop().run_in_executor(None, socket.getfqdn)  # can wait for a name server
 
 
 async def bind(host: str, port: int) -> list[socket.socket]:
@@ -104,7 +100,7 @@ def _bound(family: int, address: tuple[Any, ...]) -> socket.socket:
     # Connections inherit the protocol number; asyncio needs it to set TCP_NODELAY.
     bound = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
     try:
-        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        SYSTEM.allow_rebinding(bound)
         if family == socket.AF_INET6:
             bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         bound.bind(address)

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from klamm.log.disk import disk as disk_module
 from klamm.log.disk.disk import Disk, LockedError, RealDisk
 from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.memory_disk import MemoryDisk
+from klamm.system.calls import SYSTEM
 
 DISKS: dict[str, Callable[[], Disk]] = {
     "real": RealDisk,
@@ -130,11 +130,11 @@ def test_lock_holds_against_another_process(tmp_path: Path) -> None:
 
 def test_short_writes_go_on(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     pwrite = os.pwrite
-    monkeypatch.setattr(disk_module.os, "pwrite", lambda fd, data, at: pwrite(fd, bytes(data)[:3], at))
+    monkeypatch.setattr(SYSTEM, "write_at", lambda fd, data, at: pwrite(fd, bytes(data)[:3], at))
     file = RealDisk().open(f"{tmp_path}/a", create=True)
     file.pwrite(memoryview(b"0123456789"), 2)
     assert file.pread(20, 0) == b"\0\x000123456789"
-    monkeypatch.setattr(disk_module.os, "pwrite", lambda fd, data, at: 0)
+    monkeypatch.setattr(SYSTEM, "write_at", lambda fd, data, at: 0)
     with pytest.raises(OSError, match="0 bytes"):
         file.pwrite(b"x", 0)
     file.close()

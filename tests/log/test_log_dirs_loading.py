@@ -21,6 +21,7 @@ from klamm.log.partition import recovery
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.runtime import Runtime
+from klamm.runtime.steps import do_at_once
 from tests.clock import FakeClock
 
 ID = b"\x11" * 16
@@ -178,11 +179,11 @@ def test_no_further_log_once_it_is_stopped(lab: Any) -> None:
     dirs.open()
     done: list[int] = []
     loading = dirs.begin_load(dirs.survey(), progress=lambda n, _: (done.append(n), loading.stop() if n == 2 else None))
-    loading.run()
+    do_at_once(loading.run(InlineIo()))
     assert done == [1, 2] and len(loading.logs) == 2
 
 
-def test_several_threads(tmp_path: Path, monkeypatch: Any) -> None:
+async def test_several_threads(tmp_path: Path, monkeypatch: Any) -> None:
     def make_dirs() -> LogDirs:
         io = InlineIo()
         return LogDirs(
@@ -216,7 +217,11 @@ def test_several_threads(tmp_path: Path, monkeypatch: Any) -> None:
     dirs = make_dirs()
     dirs.open()
     seen: list[tuple[int, int]] = []
-    dirs.load(progress=lambda done, total: seen.append((done, total)))
+    loading = dirs.begin_load(dirs.survey(), progress=lambda done, total: seen.append((done, total)))
+    threads = dirs.runtime.new_io("recovery", loading.threads)
+    await dirs.runtime.steps.begin(loading.run(threads))
+    threads.close()
+    dirs.finish_load(loading)
     assert len(started_by) == 6 and sorted(dirs.logs) == [("t", n) for n in range(40)]
     assert seen == [(n + 1, 40) for n in range(40)]
     dirs.close()

@@ -188,7 +188,6 @@ class World:
             writer=self.writer,
             flusher=self.flusher,
             default_config=next(iter(self.configs.values())),
-            recovery_threads_per_directory=0,  # the order of threads does not depend on the seed
         )
         self.dirs.open()
         self.dirs.format("cluster", 1)

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import os
 import pickle
-import select
 import subprocess
 import sys
 from collections.abc import Callable, Generator
@@ -24,9 +23,11 @@ from klamm.log.cleaner.throttle import Throttle
 from klamm.log.disk.disk import RealDisk
 from klamm.log.partition.swap import remove_cleaned
 from klamm.runtime.clock import StoppedClock
+from klamm.system.calls import SYSTEM
 
 _POLL_S: Final = 0.05
-_ROOT: Final = str(PurePath(__file__).parent.parent.parent)
+_ROOT: Final = str(PurePath(__file__).parents[3])
+"""The directory with the package `klamm`, which may not be installed."""
 
 
 class _Order(NamedTuple):
@@ -72,7 +73,7 @@ class CleanerChild:
         try:
             _send(process.stdin, _Order(plan, settings))
             while True:
-                while not select.select([process.stdout], [], [], _POLL_S)[0]:
+                while not SYSTEM.wait_readable(process.stdout, _POLL_S):
                     checkpoint(0)
                 cleaned = _receive(process.stdout)
                 yield cleaned
@@ -90,14 +91,9 @@ class CleanerChild:
 
     def _start(self) -> subprocess.Popen[bytes]:
         path = os.pathsep.join([_ROOT, *filter(None, [os.environ.get("PYTHONPATH")])])
+        code = f"from klamm.log.cleaner.child import main; main({os.getpid()})"
         try:
-            process = subprocess.Popen(
-                [sys.executable, "-P", "-c", f"from klamm.log.cleaner.child import main; main({os.getpid()})"],
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-                env={**os.environ, "PYTHONPATH": path},
-                start_new_session=True,  # a Ctrl-C in the terminal is for the node alone
-            )
+            process = SYSTEM.spawn_worker([sys.executable, "-P", "-c", code], {**os.environ, "PYTHONPATH": path})
         except OSError as error:
             raise ChildEnded(f"cannot start the process of the log cleaner: {error}") from None
         self._process = process
@@ -172,7 +168,7 @@ def _serve(orders: IO[bytes], answers: IO[bytes], parent: int) -> None:
 
         def checkpoint(size: int, throttle: Throttle = throttle) -> None:
             throttle.spend(size)
-            if os.getppid() != parent:
+            if not SYSTEM.has_parent(parent):
                 os._exit(1)  # another node may use the directory by now
 
         run = Pass(
@@ -199,7 +195,7 @@ def _wait(orders: IO[bytes], seconds: float) -> None:
     """Wait, as a low limit requires. No request arrives during a pass, so a readable input means that the parent has
     exited.
     """
-    if select.select([orders], [], [], seconds)[0]:
+    if SYSTEM.wait_readable(orders, seconds):
         os._exit(1)
 
 

@@ -1,7 +1,6 @@
 """Loads all partitions of the log directories at the start, in parallel and with progress.
 
-`Loading.run` may run off the event loop: it only touches files and its own results. `LogDirs` then takes these over, on
-the event loop.
+The threads of a `Loading` only touch files and its own results. `LogDirs` then takes these over, on the event loop.
 """
 
 from __future__ import annotations
@@ -11,10 +10,12 @@ import logging
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.log.dirs.leftovers import PartitionName, topic_id_of
 from klamm.log.partition import recovery
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from klamm.log.dirs.log_dir import LogDir
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
     from klamm.log.log_config import LogConfig
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.runtime.clock import Clock
+    from klamm.runtime.io_thread import IoThread
+    from klamm.runtime.steps import Work
 
 _logger = logging.getLogger(__name__)
 
@@ -43,7 +46,6 @@ class Loading:
         threads_per_directory: int,
         progress: Progress | None,
     ) -> None:
-        """`threads_per_directory` 0: `run` opens all logs itself, in order."""
         self.logs: list[PartitionLog] = []
         self.futures: list[PartitionLog] = []
         """The new logs of unfinished moves."""
@@ -55,7 +57,8 @@ class Loading:
         self._config_of = config_of
         self._assigned_directory = assigned_directory
         self._clock = clock
-        self._threads_per_directory = threads_per_directory
+        # Loading clean logs is CPU work, which threads do not speed up. Recovery reads and checks files.
+        self._threads = [min(len(plan.names), 1 if plan.is_clean else threads_per_directory) for plan in plans]
         self._progress = progress
         self._total = sum(len(plan.names) for plan in plans)
         self._done = 0
@@ -75,42 +78,36 @@ class Loading:
         """Start to load no further log."""
         self._is_stopped = True
 
-    def run(self) -> None:
-        """Open all logs. Errors are stored, not raised."""
-        for plan in self.plans:
-            if plan.names and not plan.is_clean:
-                _logger.info("recovering %d logs in %s after an unclean shutdown", len(plan.names), plan.directory.path)
+    @property
+    def threads(self) -> int:
+        """How many threads `run` can use."""
+        return max(sum(self._threads), 1)
+
+    def run(self, io: IoThread) -> Work[None]:
+        """Open all logs on the threads of `io`. Errors of logs are stored, not raised."""
         # All objects created here stay alive: the garbage collector would visit them again and again.
         was_enabled = gc.isenabled()
         gc.disable()
         try:
-            self._run_threads()
+            ends: list[Reply[None]] = []
+            for plan, threads in zip(self.plans, self._threads, strict=True):
+                waiting, path = deque(plan.names), plan.directory.path
+                if waiting and not plan.is_clean:
+                    _logger.info("recovering %d logs in %s after an unclean shutdown", len(waiting), path)
+                for _ in range(threads):
+                    end: Reply[None] = Reply()
+                    ends.append(end)
+                    io.submit(partial(self._work, plan, waiting), end.resolve, lane=end)
+            for end in ends:
+                if not end.is_resolved:
+                    yield end
+                end.result()
         finally:
             if was_enabled:
                 gc.enable()
         if self._total:
             took_ms = self._clock.monotonic_ms() - self._began_ms
             _logger.info("loaded %d logs in %.0f ms", len(self.logs), took_ms)
-
-    def _run_threads(self) -> None:
-        threads = []
-        for plan in self.plans:
-            waiting = deque(plan.names)
-            count = self._threads_per_directory
-            if plan.is_clean or plan.directory.disk.is_memory:
-                # Loading clean logs is CPU work, which threads do not speed up. Recovery reads and checks files.
-                count = min(count, 1)
-            for number in range(min(count, len(waiting))):
-                name = f"klamm-recovery-{number}"
-                threads.append(threading.Thread(target=self._work, args=(plan, waiting), name=name, daemon=True))
-        if len(threads) <= 1 or all(plan.directory.disk.is_memory for plan in self.plans):
-            for plan in self.plans:
-                self._work(plan, deque(plan.names))
-            return
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            thread.join()
 
     def _work(self, plan: DirectoryPlan, waiting: deque[tuple[str, PartitionName]]) -> None:
         while waiting and not self._is_stopped:

@@ -30,7 +30,9 @@ from klamm.log.dirs.survey import REFILLING, AssignedDirectory, Survey
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery
 from klamm.log.partition.partition_metadata import InconsistentTopicId
+from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.reply import Reply
+from klamm.runtime.steps import do_at_once
 
 if TYPE_CHECKING:
     from klamm.log.dirs.compaction import Cleaner
@@ -115,13 +117,13 @@ class LogDirs(Directories):
         progress: Progress | None = None,
         assigned_directory: AssignedDirectory | None = None,
     ) -> None:
-        """Open every partition in the directories, with recovery after an unclean shutdown. Raises LogDirError.
+        """Open every partition on this thread, with recovery after an unclean shutdown. Raises LogDirError.
 
-        `config_of` returns the configuration of a topic by name. `progress(done, total)` may be called on any thread.
+        `config_of` returns the configuration of a topic by name. `progress` gets (done, total).
         `assigned_directory` decides which partitions the metadata has here; the others become strays.
         """
         loading = self.begin_load(self.survey(assigned_directory), config_of, progress)
-        loading.run()
+        do_at_once(loading.run(InlineIo()))
         self.finish_load(loading)
 
     def survey(self, assigned_directory: AssignedDirectory | None = None) -> Survey:
@@ -135,7 +137,7 @@ class LogDirs(Directories):
     def begin_load(
         self, survey: Survey, config_of: Callable[[str], LogConfig] | None = None, progress: Progress | None = None
     ) -> Loading:
-        """The second part of `load`. Call `run` of the result on any thread, and then `finish_load`."""
+        """The second part of `load`. Execute `run` of the result, which may call `progress` on any thread."""
         return Loading(
             survey.prepare(self.default_config.file_delete_delay_ms),
             config_of or (lambda _: self.default_config),
@@ -146,7 +148,7 @@ class LogDirs(Directories):
         )
 
     def finish_load(self, loading: Loading) -> None:
-        """Take over the loaded logs. Raises LogDirError, and any other error that prevents the start."""
+        """The last part of `load`. Raises LogDirError, and any other error that prevents the start."""
         loaded = LoadedLogs(self, loading)
         loaded.take_over()
         self._is_loaded = True

@@ -8,28 +8,17 @@ failure is an `OSError`; nothing is retried here.
 from __future__ import annotations
 
 import errno
-import fcntl
-import mmap
 import os
 import shutil
-import struct
-import sys
 from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol
 
+from klamm.system.calls import SYSTEM
 from klamm.system.descriptors import DESCRIPTORS
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from klamm.log.disk.buffers import Buffer
 
-# struct flock: Linux has (type, whence, start, length, owner), macOS (start, length, owner, type, whence).
-_FLOCK = struct.Struct("qqihh" if sys.platform == "darwin" else "hhqqi4x")
-_FLOCK_TYPE_AT = 20 if sys.platform == "darwin" else 0
-_INT16 = struct.Struct("h")
-_UNSUPPORTED = frozenset({errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.ENOSYS})
-"""The errors of a system or file system that does not have an operation."""
 _UNKNOWN_SIZE_BYTES = 65536
 """What is read at once of files in /proc, whose size is 0."""
 
@@ -151,13 +140,13 @@ def write_all(fd: int, data: Buffer, position: int) -> None:
     """Repeat pwrite until everything is written: the kernel may write only a part (signals, quotas, a nearly full
     disk).
     """
-    written = os.pwrite(fd, data, position)
+    written = SYSTEM.write_at(fd, data, position)
     size = len(data)
     if written == size:
         return
     rest = memoryview(data).cast("B")
     while written < size:
-        count = os.pwrite(fd, rest[written:], position + written)
+        count = SYSTEM.write_at(fd, rest[written:], position + written)
         if count == 0:
             raise OSError(errno.EIO, "write returned 0 bytes")
         written += count
@@ -176,16 +165,16 @@ class RealFile:
         return os.fstat(self._fd).st_size
 
     def pwrite(self, data: Buffer, position: int) -> None:
-        if os.pwrite(self._fd, data, position) != len(data):
+        if SYSTEM.write_at(self._fd, data, position) != len(data):
             write_all(self._fd, data, position)
 
     def pread(self, size: int, position: int) -> bytes:
-        data = os.pread(self._fd, size, position)
+        data = SYSTEM.read_at(self._fd, size, position)
         if len(data) == size or not data:
             return data
         parts = [data]
         have = len(data)
-        while have < size and (more := os.pread(self._fd, size - have, position + have)):
+        while have < size and (more := SYSTEM.read_at(self._fd, size - have, position + have)):
             parts.append(more)
             have += len(more)
         return b"".join(parts)
@@ -194,65 +183,22 @@ class RealFile:
         os.ftruncate(self._fd, size)
 
     def preallocate(self, size: int) -> None:
-        allocate = getattr(os, "posix_fallocate", None)  # macOS does not have it
-        if size > self.size() and not (allocate and _if_supported(allocate, self._fd, 0, size)):
-            os.ftruncate(self._fd, size)
+        if size > self.size():
+            SYSTEM.extend_file(self._fd, size)
 
     def fsync(self) -> None:
-        _sync(self._fd)
+        SYSTEM.sync_file(self._fd)
 
     def view(self) -> memoryview:
         size = self.size()
         if size == 0:
             return memoryview(b"")
-        return memoryview(mmap.mmap(self._fd, size, prot=mmap.PROT_READ))
+        return memoryview(SYSTEM.map_file(self._fd, size))
 
     def close(self) -> None:
         fd, self._fd = self._fd, -1
         if fd >= 0:
             DESCRIPTORS.close(fd)
-
-
-def _if_supported(operation: Callable[..., object], *arguments: object) -> bool:
-    """Call `operation`; False if the system or the file system does not have it."""
-    try:
-        operation(*arguments)
-    except OSError as error:
-        if error.errno not in _UNSUPPORTED:
-            raise
-        return False
-    return True
-
-
-def _sync(fd: int) -> None:
-    """On macOS, fsync leaves the data in the drive's cache; F_FULLFSYNC flushes that too."""
-    full = getattr(fcntl, "F_FULLFSYNC", None)
-    if full is None or not _if_supported(fcntl.fcntl, fd, full):
-        os.fsync(fd)
-
-
-def _set_lock(fd: int, *, is_locked: bool) -> None:
-    """Take or release a lock that conflicts with the JVM's POSIX lock, and belongs to the open file.
-
-    A POSIX lock belongs to the process, which loses it when it closes any descriptor of the file, as a test does that
-    copies its data directory. So it is only the fallback. On macOS and the BSDs `flock` conflicts with POSIX locks; on
-    Linux it does not.
-    """
-    how = fcntl.LOCK_EX | fcntl.LOCK_NB if is_locked else fcntl.LOCK_UN
-    if sys.platform == "linux":
-        request = _whole_file(fcntl.F_WRLCK if is_locked else fcntl.F_UNLCK)
-        is_done = hasattr(fcntl, "F_OFD_SETLK") and _if_supported(fcntl.fcntl, fd, fcntl.F_OFD_SETLK, request)
-    else:
-        is_done = _if_supported(fcntl.flock, fd, how)
-    if not is_done:
-        fcntl.lockf(fd, how)
-
-
-def _whole_file(lock_type: int) -> bytes:
-    """A `struct flock`."""
-    request = bytearray(_FLOCK.size)
-    _INT16.pack_into(request, _FLOCK_TYPE_AT, lock_type)
-    return bytes(request)
 
 
 class _RealLock:
@@ -265,7 +211,7 @@ class _RealLock:
         fd, self._fd = self._fd, -1
         if fd >= 0:
             with suppress(OSError):
-                _set_lock(fd, is_locked=False)  # closing is not enough if a forked child shares the open file
+                SYSTEM.unlock_file(fd)  # closing is not enough if a forked child shares the open file
             DESCRIPTORS.close(fd)
             self._held.discard(self._path)
 
@@ -323,17 +269,17 @@ class RealDisk:
         fd = DESCRIPTORS.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
         try:
             write_all(fd, data, 0)
-            _sync(fd)
+            SYSTEM.sync_file(fd)
         finally:
             DESCRIPTORS.close(fd)
-        os.replace(temporary, path)
+        SYSTEM.replace_open_file(temporary, path)
         self.fsync_directory(os.path.dirname(path))
 
     def protect(self, path: str) -> None:
         os.chmod(path, 0o400)
 
     def rename(self, source: str, target: str) -> None:
-        os.rename(source, target)
+        SYSTEM.replace_open_file(source, target)
 
     def remove(self, path: str) -> None:
         try:
@@ -353,11 +299,7 @@ class RealDisk:
             pass
 
     def fsync_directory(self, path: str) -> None:
-        fd = DESCRIPTORS.open(path, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            _if_supported(_sync, fd)  # the shared folders of virtual machines cannot sync a directory
-        finally:
-            DESCRIPTORS.close(fd)
+        DESCRIPTORS.use(lambda: SYSTEM.sync_directory(path))
 
     def lock(self, path: str) -> Lock:
         path = os.path.realpath(path)
@@ -365,19 +307,18 @@ class RealDisk:
             raise LockedError(errno.EWOULDBLOCK, "already locked by this process", path)
         fd = DESCRIPTORS.open(path, os.O_RDWR | os.O_CREAT)
         try:
-            _set_lock(fd, is_locked=True)
-        except OSError as error:
+            if not SYSTEM.lock_file(fd):
+                raise LockedError(errno.EWOULDBLOCK, "locked by another process", path)
+        except OSError:
             DESCRIPTORS.close(fd)
-            if error.errno in (errno.EACCES, errno.EAGAIN):
-                raise LockedError(error.errno, "locked by another process", path) from None
             raise
         DESCRIPTORS.reserve()  # a node starts to work with files
         self._locked.add(path)
         return _RealLock(path, fd, self._locked)
 
     def space(self, path: str) -> tuple[int, int]:
-        stat = os.statvfs(path)
-        return stat.f_blocks * stat.f_frsize, stat.f_bavail * stat.f_frsize
+        total, _, usable = shutil.disk_usage(path)
+        return total, usable
 
 
 class ReadOnlyDisk(RealDisk):
@@ -387,7 +328,7 @@ class ReadOnlyDisk(RealDisk):
         """Open for reading only; `create` fails."""
         if create:
             raise _read_only(path)
-        return RealFile(path, os.open(path, os.O_RDONLY | os.O_CLOEXEC))
+        return RealFile(path, DESCRIPTORS.open(path, os.O_RDONLY))
 
     def make_directory(self, path: str) -> None:
         raise _read_only(path)
@@ -417,15 +358,12 @@ class ReadOnlyDisk(RealDisk):
         raise _read_only(path)
 
     def is_locked(self, path: str) -> bool:
-        """Whether another process holds the lock on that file. Does not take the lock, so that no other process is
-        refused.
-        """
-        fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        """Whether another process holds the lock on that file."""
+        fd = DESCRIPTORS.open(path, os.O_RDONLY)
         try:
-            response = fcntl.fcntl(fd, fcntl.F_GETLK, _whole_file(fcntl.F_WRLCK))  # the conflicting lock
-            return bool(_INT16.unpack_from(response, _FLOCK_TYPE_AT)[0] != fcntl.F_UNLCK)
+            return SYSTEM.is_locked(fd)
         finally:
-            os.close(fd)
+            DESCRIPTORS.close(fd)
 
 
 def _read_only(path: str) -> OSError:

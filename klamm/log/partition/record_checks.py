@@ -16,6 +16,7 @@ from klamm.kproto.record_encoding import Record
 from klamm.kproto.record_walk import BROKEN, OUT_OF_ORDER, OUT_OF_TIME, SOUND, walk
 from klamm.kproto.records import HEADER_SIZE, NO_TIMESTAMP, Batch
 from klamm.log.log_config import INT64_MAX, LogConfig
+from klamm.system.calls import SYSTEM
 
 INT64_MIN: Final = -INT64_MAX - 1
 
@@ -112,7 +113,7 @@ def _open(batch: Batch, at_once: bool, is_rebuilt: bool) -> memoryview:
     else:
         limit, is_zstd = compression.DECOMPRESSED_SIZE_BYTES_MAX, False
         # Only pages that are written to use memory. Freeing a large bytes object would block other threads.
-        room = mmap.mmap(-1, limit, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)
+        room = SYSTEM.reserve_memory(limit)
     size = 0
     try:
         limit_of_codec = compression.DECOMPRESSED_SIZE_BYTES_MAX if is_zstd else limit

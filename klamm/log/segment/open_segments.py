@@ -6,10 +6,11 @@ until they are released. The next read opens the segment again.
 
 from __future__ import annotations
 
-import resource
 import threading
 import weakref
 from typing import Final, Protocol
+
+from klamm.system.calls import SYSTEM
 
 
 class OpenSegment(Protocol):
@@ -59,8 +60,7 @@ def _limit() -> int:
     """A quarter of the process's file descriptors, with two for each segment; the others are for connections and
     writes.
     """
-    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return 2048 if soft == resource.RLIM_INFINITY else max(8, min(2048, soft // 8))
+    return max(8, min(2048, SYSTEM.descriptor_limit() // 8))
 
 
 OPENED: Final = OpenSegments()

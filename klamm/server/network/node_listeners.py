@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
@@ -26,7 +27,6 @@ from klamm.server.network.reached_address import ReachedAddresses, port_mapping_
 from klamm.server.quotas.connection_limits import connection_limits
 from klamm.server.quotas.connection_quotas import ConnectionQuotas
 from klamm.server.security.outgoing import follow_stores
-from klamm.system.tcp import machine_name
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataImage
@@ -162,7 +162,8 @@ class NodeListeners:
             self._log_port(endpoint, port)
             registered = _registered(advertised.get(endpoint.name, endpoint), endpoint, port)
             if configured.is_open_to_all(endpoint) and has_other_machines(self._broker.config):
-                registered = registered._replace(host=await machine_name())
+                name = self._broker.runtime.in_thread(socket.getfqdn, "names", may_hang=True)
+                registered = registered._replace(host=await name)
                 if endpoint.name == configured.inter_broker:
                     log.info(
                         "other brokers reach this one at %s:%d; KAFKA_ADVERTISED_LISTENERS sets another address",

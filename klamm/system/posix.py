@@ -1,0 +1,157 @@
+"""The calls of `calls.py` on Linux, macOS and the BSDs."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import mmap
+import os
+import resource
+import select
+import socket
+import struct
+import sys
+from typing import IO, TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    import subprocess
+    from collections.abc import Callable, Mapping, Sequence
+
+assert sys.platform != "win32"
+
+# struct flock: Linux has (type, whence, start, length, owner), macOS (start, length, owner, type, whence).
+_FLOCK: Final = struct.Struct("qqihh" if sys.platform == "darwin" else "hhqqi4x")
+_FLOCK_TYPE_AT: Final = 20 if sys.platform == "darwin" else 0
+_INT16: Final = struct.Struct("h")
+_UNSUPPORTED: Final = frozenset({errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.ENOSYS})
+"""The errors of a system or file system that does not have an operation."""
+
+# Without a wrapper, as each Produce and Fetch calls them.
+read_at = os.pread
+write_at = os.pwrite
+
+
+def open_file(path: str, flags: int, mode: int) -> int:
+    return os.open(path, flags, mode)
+
+
+def extend_file(fd: int, size: int) -> None:
+    allocate = getattr(os, "posix_fallocate", None)  # macOS does not have it
+    if not (allocate and _if_supported(allocate, fd, 0, size)):
+        os.ftruncate(fd, size)
+
+
+def map_file(fd: int, size: int) -> mmap.mmap:
+    return mmap.mmap(fd, size, prot=mmap.PROT_READ)
+
+
+def replace_open_file(source: str, target: str) -> None:
+    os.rename(source, target)
+
+
+def sync_file(fd: int) -> None:
+    """On macOS, fsync leaves the data in the drive's cache; F_FULLFSYNC flushes that too."""
+    full = getattr(fcntl, "F_FULLFSYNC", None)
+    if full is None or not _if_supported(fcntl.fcntl, fd, full):
+        os.fsync(fd)
+
+
+def sync_directory(path: str) -> None:
+    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        _if_supported(sync_file, fd)  # the shared folders of virtual machines cannot sync a directory
+    finally:
+        os.close(fd)
+
+
+def _if_supported(operation: Callable[..., object], *arguments: object) -> bool:
+    """Call `operation`; False if the system or the file system does not have it."""
+    try:
+        operation(*arguments)
+    except OSError as error:
+        if error.errno not in _UNSUPPORTED:
+            raise
+        return False
+    return True
+
+
+def lock_file(fd: int) -> bool:
+    try:
+        _set_lock(fd, is_locked=True)
+    except OSError as error:
+        if error.errno not in (errno.EACCES, errno.EAGAIN):
+            raise
+        return False
+    return True
+
+
+def unlock_file(fd: int) -> None:
+    _set_lock(fd, is_locked=False)
+
+
+def is_locked(fd: int) -> bool:
+    conflicting = fcntl.fcntl(fd, fcntl.F_GETLK, _whole_file(fcntl.F_WRLCK))
+    return bool(_INT16.unpack_from(conflicting, _FLOCK_TYPE_AT)[0] != fcntl.F_UNLCK)
+
+
+def _set_lock(fd: int, *, is_locked: bool) -> None:
+    """Take or release a lock that conflicts with the JVM's POSIX lock, and belongs to the open file.
+
+    A POSIX lock belongs to the process, which loses it when it closes any descriptor of the file, as a test does that
+    copies its data directory. So it is only the fallback. On macOS and the BSDs `flock` conflicts with POSIX locks; on
+    Linux it does not.
+    """
+    how = fcntl.LOCK_EX | fcntl.LOCK_NB if is_locked else fcntl.LOCK_UN
+    if sys.platform == "linux":
+        request = _whole_file(fcntl.F_WRLCK if is_locked else fcntl.F_UNLCK)
+        is_done = hasattr(fcntl, "F_OFD_SETLK") and _if_supported(fcntl.fcntl, fd, fcntl.F_OFD_SETLK, request)
+    else:
+        is_done = _if_supported(fcntl.flock, fd, how)
+    if not is_done:
+        fcntl.lockf(fd, how)
+
+
+def _whole_file(lock_type: int) -> bytes:
+    """A `struct flock`."""
+    request = bytearray(_FLOCK.size)
+    _INT16.pack_into(request, _FLOCK_TYPE_AT, lock_type)
+    return bytes(request)
+
+
+def reserve_memory(size: int) -> mmap.mmap:
+    return mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)
+
+
+def allow_rebinding(unbound: socket.socket) -> None:
+    unbound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+
+
+def descriptor_limit() -> int:
+    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return 1 << 62 if soft == resource.RLIM_INFINITY else soft
+
+
+def raise_descriptor_limit(limit: int) -> bool:
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if hard != resource.RLIM_INFINITY:
+        limit = min(hard, limit)
+    if descriptor_limit() < limit:
+        try:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
+        except (OSError, ValueError):
+            return False
+    return True
+
+
+def spawn_worker(command: Sequence[str], environment: Mapping[str, str]) -> subprocess.Popen[bytes]:
+    from subprocess import PIPE, Popen  # most nodes never need it
+
+    return Popen(command, stdin=PIPE, stdout=PIPE, env=environment, start_new_session=True)
+
+
+def wait_readable(pipe: IO[bytes], seconds: float) -> bool:
+    return bool(select.select([pipe], [], [], seconds)[0])
+
+
+def has_parent(pid: int) -> bool:
+    return os.getppid() == pid  # an orphan gets another parent
