@@ -68,8 +68,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from klamm.log.dirs.log_dir import LogDirError
     from klamm.log.dirs.meta_properties import InvalidMetaProperties
+    from klamm.log.disk.log_dir import LogDirError
     from klamm.metadata.storage_format import StorageError
     from klamm.server.config.values import ConfigError
 

@@ -67,7 +67,7 @@ def run(args: argparse.Namespace) -> int:
 @contextmanager
 def _locked(disk: RealDisk, paths: Sequence[str]) -> Iterator[None]:
     """Lock all data directories, like a broker. Raises LockedError."""
-    from klamm.log.dirs.log_dir import LOCK
+    from klamm.log.disk.log_dir import LOCK
     from klamm.log.tools.verify.directory_check import is_data_directory
 
     with ExitStack() as held:

@@ -88,7 +88,7 @@ def check(
     has_lock: bool = False,
 ) -> tuple[list[DirectoryChecked], StorageChecked | None]:
     """Check data directories with their metadata, and single partitions without it. Raises OSError."""
-    from klamm.log.dirs.log_dir import LOCK
+    from klamm.log.disk.log_dir import LOCK
     from klamm.log.tools.verify.directory_check import DirectoryChecked, check_directory, is_data_directory
     from klamm.log.tools.verify.partition_check import PartitionSettings, check_partition
     from klamm.metadata.storage_check import check_storage

@@ -22,10 +22,10 @@ from klamm.cli.node_process import READY_FILE
 from klamm.kproto.uuids import uuid_text
 from klamm.launch.own_files import has_other_data, is_ready_file
 from klamm.launch.settings_sources import read_properties
-from klamm.log.dirs.log_dir import LOCK
 from klamm.log.dirs.meta_properties import FILE as META_PROPERTIES
 from klamm.log.dirs.meta_properties import read as read_meta_properties
 from klamm.log.disk.disk import LockedError, ReadOnlyDisk, RealDisk
+from klamm.log.disk.log_dir import LOCK
 from klamm.metadata.storage_format import StorageError
 from klamm.runtime.entropy import SystemEntropy
 from klamm.server.config.broker_config import BrokerConfig

@@ -15,7 +15,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.metadata_records import BeginTransactionRecord, EndTransactionRecord
 from klamm.kproto.schema import Message
-from klamm.log.dirs.log_dir import TooManyOpenFiles
+from klamm.log.disk.log_dir import TooManyOpenFiles
 from klamm.log.log_config import INT64_MAX, LogConfig
 from klamm.log.partition import validation
 from klamm.metadata.raft import election_state

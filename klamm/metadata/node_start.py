@@ -9,8 +9,8 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.metadata_records import FeatureLevelRecord
 from klamm.kproto.request import LOOPBACK
 from klamm.kproto.schema import Message
-from klamm.log.dirs import checkpoint
 from klamm.log.dirs.dir_checkpoints import METADATA_TOPIC
+from klamm.log.disk import checkpoint
 from klamm.metadata import features
 from klamm.metadata.controller.delegation_tokens import TokenSettings
 from klamm.metadata.controller.elections import ElectionSettings
@@ -41,8 +41,8 @@ from klamm.metadata.storage_format import (
 )
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.log_dir import LogDir
     from klamm.log.dirs.log_dirs import LogDirs
+    from klamm.log.disk.log_dir import LogDir
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.runtime.entropy import Entropy
 

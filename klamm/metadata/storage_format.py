@@ -14,10 +14,10 @@ from klamm.kproto.metadata_records import FeatureLevelRecord
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import METADATA_TOPIC_ID, uuid_text
 from klamm.log.dirs.leftovers import parse_name
-from klamm.log.dirs.log_dir import LogDir
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.dirs.meta_properties import MetaProperties
 from klamm.log.dirs.survey import has_records
+from klamm.log.disk.log_dir import LogDir
 from klamm.log.partition import partition_metadata
 from klamm.metadata import features
 from klamm.metadata.raft.log_index import BOOTSTRAP_SNAPSHOT_ID

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from klamm.log.dirs import checkpoint
+from klamm.log.disk import checkpoint
 from klamm.log.log_config import LogConfig
 from klamm.log.tools.dump.data_files import partition_name
 from klamm.log.tools.repair.actions import WRITE, Action, Actions

@@ -11,7 +11,7 @@ from klamm.server.replication.directory_reports import DirectoryReports
 from klamm.server.service import Service
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.log_dir import LogDir
+    from klamm.log.disk.log_dir import LogDir
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.runtime.clock import Timer

@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.uuids import LOST_DIR, MIGRATING_DIR, UNASSIGNED_DIR
-from klamm.log.dirs import checkpoint
 from klamm.log.dirs.dir_checkpoints import METADATA_TOPIC
+from klamm.log.disk import checkpoint
 from klamm.metadata.storage_format import ACCEPT_LOSS, StorageError, partitions_in
 from klamm.server.replication.directory_reports import ASSIGNMENTS_PER_REQUEST_MAX, send_assignments
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.checkpoint import TopicPartition
     from klamm.log.dirs.survey import Survey
+    from klamm.log.disk.checkpoint import TopicPartition
     from klamm.metadata.image.partition import PartitionRegistration
     from klamm.server.broker import Broker
     from klamm.server.broker_lifecycle import BrokerLifecycle

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from klamm.kproto.records import Record, build_batch
-from klamm.log.dirs.log_dir import LogDir
 from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk.log_dir import LogDir
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery

@@ -9,9 +9,10 @@ from klamm.kproto import records
 from klamm.kproto.metadata_records import ConfigRecord, FeatureLevelRecord, PartitionRecord, TopicRecord
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.uuids import METADATA_TOPIC_ID
-from klamm.log.dirs import checkpoint, meta_properties
-from klamm.log.dirs.log_dir import LogDir
+from klamm.log.dirs import meta_properties
+from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import RealDisk
+from klamm.log.disk.log_dir import LogDir
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import partition_metadata, recovery, validation
 from klamm.metadata.raft import election_state

@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 
 from klamm.kproto import errors, records
-from klamm.log.dirs.log_dir import TooManyOpenFiles
 from klamm.log.disk.disk import RealDisk
 from klamm.log.disk.faulty_disk import FaultyDisk
+from klamm.log.disk.log_dir import TooManyOpenFiles
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import validation
 from klamm.log.segment.open_segments import OpenSegments

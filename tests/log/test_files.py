@@ -7,7 +7,8 @@ import struct
 import pytest
 
 from klamm.kproto.uuids import uuid_bytes
-from klamm.log.dirs import checkpoint, meta_properties
+from klamm.log.dirs import meta_properties
+from klamm.log.disk import checkpoint
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.partition import partition_metadata
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs

@@ -10,8 +10,8 @@ import pytest
 
 from klamm.kproto import records
 from klamm.kproto.records import Record
-from klamm.log.dirs.log_dir import TooManyOpenFiles
 from klamm.log.disk.faulty_disk import FaultyDisk
+from klamm.log.disk.log_dir import TooManyOpenFiles
 from klamm.log.partition import validation
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.log.partition.partition_log import PartitionLog

@@ -12,10 +12,11 @@ import pytest
 
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
-from klamm.log.dirs import checkpoint, deleted_partitions, future_log
-from klamm.log.dirs.log_dir import LogDirError
+from klamm.log.dirs import deleted_partitions, future_log
 from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import Disk, RealDisk
+from klamm.log.disk.log_dir import LogDirError
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import retention
 from klamm.runtime.clock import SystemClock

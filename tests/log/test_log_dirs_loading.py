@@ -10,12 +10,13 @@ from typing import Any
 import pytest
 
 from klamm.kproto.uuids import uuid_text
-from klamm.log.dirs import checkpoint, future_log
+from klamm.log.dirs import future_log
 from klamm.log.dirs.leftovers import PartitionName, parse_name, suffixed_name
-from klamm.log.dirs.log_dir import LogDirError
 from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import RealDisk
 from klamm.log.disk.faulty_disk import FaultyDisk
+from klamm.log.disk.log_dir import LogDirError
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery
 from klamm.runtime.entropy import SeededEntropy

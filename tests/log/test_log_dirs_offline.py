@@ -12,9 +12,9 @@ import pytest
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.uuids import LOST_DIR, MIGRATING_DIR, UNASSIGNED_DIR
-from klamm.log.dirs.log_dir import LogDir, LogDirError
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk.disk import RealDisk
+from klamm.log.disk.log_dir import LogDir, LogDirError
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.log_config import LogConfig
 from klamm.log.partition.partition_log import PartitionLog

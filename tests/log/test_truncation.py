@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from klamm.kproto import records
-from klamm.log.dirs import checkpoint
-from klamm.log.dirs.log_dir import TooManyOpenFiles
+from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import RealDisk
 from klamm.log.disk.faulty_disk import FaultyDisk
+from klamm.log.disk.log_dir import TooManyOpenFiles
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import leader_append, validation
 from klamm.runtime.io_thread import DeferredIo, LanesIo

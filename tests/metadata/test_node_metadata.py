@@ -19,7 +19,7 @@ from klamm.kproto.metadata_records import (
     PartitionChangeRecord,
     RegisterBrokerRecord,
 )
-from klamm.log.dirs.log_dir import TooManyOpenFiles
+from klamm.log.disk.log_dir import TooManyOpenFiles
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.metadata.features import SUPPORTED
 from klamm.metadata.image.image import EMPTY, MetadataDelta

@@ -9,7 +9,7 @@ import pytest
 
 from compat.harness.waiting import eventually
 from klamm.kproto.uuids import UNASSIGNED_DIR
-from klamm.log.dirs.checkpoint import HIGH_WATERMARK
+from klamm.log.disk.checkpoint import HIGH_WATERMARK
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.storage_format import StorageError
 from klamm.server.node import Node

@@ -15,8 +15,8 @@ from typing import Any
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import Record, build_batch
-from klamm.log.dirs import checkpoint
 from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk import checkpoint
 from klamm.log.disk.disk_faults import Fault, PowerCut
 from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.log_config import LogConfig

@@ -12,8 +12,8 @@ from unittest import mock
 
 from klamm.kproto.uuids import UNASSIGNED_DIR
 from klamm.log.dirs import log_dirs
-from klamm.log.dirs.log_dir import LogDir
 from klamm.log.disk.faulty_disk import FaultyDisk
+from klamm.log.disk.log_dir import LogDir
 from klamm.log.partition import validation
 from klamm.metadata.image.partition import PartitionRegistration
 from klamm.metadata.raft import election_state

@@ -16,8 +16,8 @@ from klamm.kproto import records
 from klamm.log.cleaner.child import CleanerChild
 from klamm.log.cleaner.log_cleaner import LogCleaner
 from klamm.log.cleaner.plan import CleanerSettings
-from klamm.log.dirs import checkpoint
 from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import RealDisk
 from klamm.log.log_config import LogConfig
 from klamm.runtime.clock import SystemClock

@@ -8,7 +8,7 @@ import pytest
 
 from compat.harness.targets import KlammTarget
 from compat.harness.waiting import wait_until
-from klamm.log.dirs import checkpoint
+from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import RealDisk
 
 confluent = pytest.importorskip("confluent_kafka")

@@ -11,7 +11,7 @@ from typing import Any
 
 from klamm.kproto import records
 from klamm.kproto.records import HEADER, HEADER_SIZE, LOG_OVERHEAD
-from klamm.log.dirs.checkpoint import MalformedCheckpoint
+from klamm.log.disk.checkpoint import MalformedCheckpoint
 from klamm.log.partition.epoch_checkpoint import FILE, LeaderEpochs
 from klamm.log.producers import producer_snapshot
 

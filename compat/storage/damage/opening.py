@@ -14,8 +14,8 @@ from compat.clients.java.jvm import Jvm
 from compat.harness import kafka_jars
 from compat.storage.damage.copies import Copy
 from compat.storage.damage.template import SETTINGS
-from klamm.log.dirs.log_dir import LogDir
 from klamm.log.disk.disk import RealDisk
+from klamm.log.disk.log_dir import LogDir
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery
 from klamm.log.partition.partition_log import PartitionLog

@@ -57,8 +57,8 @@ def run(name: str, arguments: Sequence[str]) -> int:
 
         print(uuid_text(SystemEntropy().uuid()))
         return 0
-    from klamm.log.dirs.log_dir import LogDirError
     from klamm.log.dirs.meta_properties import InvalidMetaProperties
+    from klamm.log.disk.log_dir import LogDirError
     from klamm.metadata.storage_format import StorageError
     from klamm.server.config.values import ConfigError
 

@@ -13,8 +13,8 @@ from klamm.log.log_config import INT64_MAX
 if TYPE_CHECKING:
     from klamm.log.cleaner.clean_offsets import CleanOffsets
     from klamm.log.cleaner.metrics import CleanerMetrics
-    from klamm.log.dirs.checkpoint import TopicPartition
     from klamm.log.dirs.log_dirs import LogDirs
+    from klamm.log.disk.checkpoint import TopicPartition
     from klamm.log.partition.partition_log import PartitionLog
 
 _logger = logging.getLogger(__name__)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from klamm.log.dirs import checkpoint
+from klamm.log.disk import checkpoint
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.checkpoint import TopicPartition
-    from klamm.log.dirs.log_dir import LogDir
     from klamm.log.dirs.log_dirs import LogDirs
+    from klamm.log.disk.checkpoint import TopicPartition
+    from klamm.log.disk.log_dir import LogDir
 
 
 class CleanOffsets(dict["TopicPartition", int]):

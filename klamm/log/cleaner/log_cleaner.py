@@ -22,7 +22,7 @@ from klamm.log.cleaner.metrics import CleanerMetrics
 from klamm.log.cleaner.plan import CleanerSettings, Dirtiness, planning
 from klamm.log.cleaner.throttle import Throttle
 from klamm.log.cleaner.worker import Cleaning, CleaningAborted, Worker
-from klamm.log.dirs import checkpoint
+from klamm.log.disk import checkpoint
 from klamm.log.log_config import INT64_MAX
 from klamm.log.partition import swap
 from klamm.runtime.io_thread import InlineIo
@@ -31,9 +31,9 @@ from klamm.runtime.steps import Lane
 if TYPE_CHECKING:
     from klamm.log.cleaner.child import CleanerChild
     from klamm.log.cleaner.plan import CleaningPlan
-    from klamm.log.dirs.checkpoint import TopicPartition
-    from klamm.log.dirs.log_dir import LogDir
     from klamm.log.dirs.log_dirs import LogDirs
+    from klamm.log.disk.checkpoint import TopicPartition
+    from klamm.log.disk.log_dir import LogDir
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.runtime.io_thread import IoThread
 

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from klamm.log.cleaner.child import ChildPass, CleanerChild
     from klamm.log.cleaner.cleaning import CleanedGroup, Pass
     from klamm.log.cleaner.plan import CleanerSettings, Dirtiness
-    from klamm.log.dirs.checkpoint import TopicPartition
+    from klamm.log.disk.checkpoint import TopicPartition
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.log.segment.segment import LogSegment
     from klamm.runtime.clock import Timer

@@ -6,10 +6,10 @@ import logging
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from klamm.log.dirs.log_dir import UNKNOWN_BROKER_EPOCH
+from klamm.log.disk.log_dir import UNKNOWN_BROKER_EPOCH
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.log_dir import LogDir
+    from klamm.log.disk.log_dir import LogDir
 
 _logger = logging.getLogger(__name__)
 

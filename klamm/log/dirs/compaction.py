@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.checkpoint import TopicPartition
-    from klamm.log.dirs.log_dir import LogDir
+    from klamm.log.disk.checkpoint import TopicPartition
+    from klamm.log.disk.log_dir import LogDir
     from klamm.log.partition.partition_log import PartitionLog
 
 

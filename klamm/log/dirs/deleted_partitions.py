@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final
 from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.checkpoint import TopicPartition
-    from klamm.log.dirs.log_dir import LogDir
+    from klamm.log.disk.checkpoint import TopicPartition
+    from klamm.log.disk.log_dir import LogDir
     from klamm.log.partition.partition_log import PartitionLog
 
 _STALE_MAX: Final = 4096

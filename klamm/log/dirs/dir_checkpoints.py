@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
-from klamm.log.dirs import checkpoint
+from klamm.log.disk import checkpoint
 from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.checkpoint import TopicPartition
-    from klamm.log.dirs.log_dir import LogDir
+    from klamm.log.disk.checkpoint import TopicPartition
+    from klamm.log.disk.log_dir import LogDir
     from klamm.log.partition.partition_log import PartitionLog
 
 METADATA_TOPIC: Final = "__cluster_metadata"

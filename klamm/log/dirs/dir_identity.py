@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from klamm.log.dirs.log_dir import LogDir, LogDirError
 from klamm.log.dirs.meta_properties import InvalidMetaProperties, MetaProperties, MissingIdentity
+from klamm.log.disk.log_dir import LogDir, LogDirError
 
 if TYPE_CHECKING:
     from klamm.runtime.entropy import Entropy

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from klamm.log.dirs.dir_identity import identify, open_all
-from klamm.log.dirs.log_dir import LogDir, LogDirError
 from klamm.log.dirs.meta_properties import MetaProperties
+from klamm.log.disk.log_dir import LogDir, LogDirError
 
 if TYPE_CHECKING:
     from klamm.runtime.entropy import Entropy

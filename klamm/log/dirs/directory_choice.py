@@ -10,7 +10,7 @@ from klamm.kproto.uuids import UNASSIGNED_DIR
 
 if TYPE_CHECKING:
     from klamm.log.dirs.directories import Directories
-    from klamm.log.dirs.log_dir import LogDir
+    from klamm.log.disk.log_dir import LogDir
 
 
 def candidates(directories: Directories, topic: str, partition: int, directory_id: bytes | None) -> list[LogDir]:

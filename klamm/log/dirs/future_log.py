@@ -15,8 +15,8 @@ from klamm.log.partition import recovery
 from klamm.log.partition.partition_metadata import InconsistentTopicId
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.log_dir import LogDir
     from klamm.log.dirs.log_dirs import LogDirs
+    from klamm.log.disk.log_dir import LogDir
     from klamm.log.partition.partition_log import PartitionLog
 
 _logger = logging.getLogger(__name__)

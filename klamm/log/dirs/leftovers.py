@@ -13,8 +13,8 @@ from klamm.log.partition import partition_metadata
 from klamm.log.partition.partition_metadata import InconsistentTopicId
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.log_dir import LogDir
     from klamm.log.disk.disk import Disk
+    from klamm.log.disk.log_dir import LogDir
     from klamm.runtime.entropy import Entropy
 
 _logger = logging.getLogger(__name__)

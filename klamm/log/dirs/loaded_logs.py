@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 from klamm.kproto.uuids import LOST_DIR
 from klamm.log.dirs.leftovers import leave_alone, make_stray
-from klamm.log.dirs.log_dir import LogDirError
 from klamm.log.dirs.survey import take_offline
+from klamm.log.disk.log_dir import LogDirError
 
 if TYPE_CHECKING:
     from klamm.log.dirs.loading import Loading
-    from klamm.log.dirs.log_dir import LogDir
     from klamm.log.dirs.log_dirs import LogDirs
+    from klamm.log.disk.log_dir import LogDir
     from klamm.log.partition.partition_log import PartitionLog
 
 

@@ -18,8 +18,8 @@ from klamm.log.partition import recovery
 from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.log_dir import LogDir
     from klamm.log.dirs.survey import AssignedDirectory, DirectoryPlan
+    from klamm.log.disk.log_dir import LogDir
     from klamm.log.log_config import LogConfig
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.runtime.clock import Clock

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.log.dirs import checkpoint
 from klamm.log.dirs.clean_shutdowns import CleanShutdowns
 from klamm.log.dirs.deleted_partitions import DeletedPartitions
 from klamm.log.dirs.dir_checkpoints import METADATA_TOPIC
@@ -22,11 +21,12 @@ from klamm.log.dirs.directory_choice import candidates
 from klamm.log.dirs.leftovers import begin_delete
 from klamm.log.dirs.loaded_logs import LoadedLogs
 from klamm.log.dirs.loading import Loading, Progress
-from klamm.log.dirs.log_dir import UNKNOWN_BROKER_EPOCH, LogDir
 from klamm.log.dirs.log_dir_description import LogDirDescription
 from klamm.log.dirs.meta_properties import MetaProperties
 from klamm.log.dirs.rounds import Rounds
 from klamm.log.dirs.survey import REFILLING, AssignedDirectory, Survey
+from klamm.log.disk import checkpoint
+from klamm.log.disk.log_dir import UNKNOWN_BROKER_EPOCH, LogDir
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery
 from klamm.log.partition.partition_metadata import InconsistentTopicId

@@ -10,8 +10,8 @@ from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import Lane
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.checkpoint import TopicPartition
     from klamm.log.dirs.compaction import Cleaner
+    from klamm.log.disk.checkpoint import TopicPartition
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.runtime.steps import Steps
 

@@ -7,7 +7,6 @@ from collections.abc import Callable, Container, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from klamm.kproto.records import LOG_OVERHEAD
-from klamm.log.dirs import checkpoint
 from klamm.log.dirs.dir_checkpoints import METADATA_TOPIC
 from klamm.log.dirs.leftovers import (
     FUTURE_SUFFIX,
@@ -20,11 +19,12 @@ from klamm.log.dirs.leftovers import (
     resume,
     topic_id_of,
 )
-from klamm.log.dirs.log_dir import LogDir, LogDirError
+from klamm.log.disk import checkpoint
+from klamm.log.disk.log_dir import LogDir, LogDirError
 from klamm.log.segment.segment_names import LOG_SUFFIX, file_stem
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.checkpoint import TopicPartition
+    from klamm.log.disk.checkpoint import TopicPartition
     from klamm.log.disk.disk import Disk
 
 _logger = logging.getLogger(__name__)

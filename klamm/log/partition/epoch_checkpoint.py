@@ -10,7 +10,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from typing import Final
 
-from klamm.log.dirs.checkpoint import INT32, INT64, MalformedCheckpoint, checkpoint_lines, number
+from klamm.log.disk.checkpoint import INT32, INT64, MalformedCheckpoint, checkpoint_lines, number
 
 FILE: Final = "leader-epoch-checkpoint"
 UNDEFINED_EPOCH: Final = -1

@@ -9,7 +9,7 @@ from klamm.runtime.reply import Reply
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from klamm.log.dirs.log_dir import LogDir
+    from klamm.log.disk.log_dir import LogDir
 
 
 class LogJobs:

@@ -26,8 +26,8 @@ from klamm.log.partition.rolling import Rolling
 from klamm.log.partition.truncation import Truncation
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.log_dir import LogDir
     from klamm.log.disk.buffers import Buffer
+    from klamm.log.disk.log_dir import LogDir
     from klamm.log.log_config import LogConfig
     from klamm.log.partition.epoch_checkpoint import LeaderEpochs
     from klamm.log.partition.leader_append import Appended

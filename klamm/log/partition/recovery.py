@@ -12,7 +12,7 @@ import errno
 import logging
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from klamm.log.dirs import checkpoint
+from klamm.log.disk import checkpoint
 from klamm.log.partition import epoch_checkpoint, partition_metadata
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.log.partition.partition_log import PartitionLog
@@ -32,8 +32,8 @@ from klamm.log.segment.segment_names import (
 from klamm.log.segment.segments import Segments
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.log_dir import LogDir
     from klamm.log.disk.disk import Disk
+    from klamm.log.disk.log_dir import LogDir
     from klamm.log.log_config import LogConfig
 
 _logger = logging.getLogger(__name__)

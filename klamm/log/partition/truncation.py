@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.log.dirs import checkpoint
-from klamm.log.dirs.log_dir import TooManyOpenFiles
+from klamm.log.disk import checkpoint
+from klamm.log.disk.log_dir import TooManyOpenFiles
 from klamm.log.partition.file_cut import FileCut
 from klamm.log.producers.producer_replay import Snapshots, load_producers
 from klamm.log.segment.segment import LogSegment

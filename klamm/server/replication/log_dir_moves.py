@@ -16,8 +16,8 @@ from klamm.log.dirs import future_log
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from klamm.log.dirs.log_dir import LogDir
     from klamm.log.dirs.log_dirs import LogDirs
+    from klamm.log.disk.log_dir import LogDir
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.runtime.clock import Clock, Timer
     from klamm.server.quotas.replication_quota import ReplicationQuota

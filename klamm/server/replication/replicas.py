@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.uuids import LOST_DIR, uuid_text
-from klamm.log.dirs.log_dir import TooManyOpenFiles
+from klamm.log.disk.log_dir import TooManyOpenFiles
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.metadata.image.topics import TopicPartition
 from klamm.runtime.reply import Reply

@@ -13,8 +13,8 @@ from klamm.kproto import records
 from klamm.kproto.records import Record, build_batch
 from klamm.log.cleaner.log_cleaner import LogCleaner
 from klamm.log.cleaner.plan import CleanerSettings, dirtiness, is_due
-from klamm.log.dirs import checkpoint
 from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk import checkpoint
 from klamm.log.log_config import LogConfig
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.runtime.io_thread import DeferredIo, InlineIo, IoThread

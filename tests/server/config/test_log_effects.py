@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from klamm.kproto.messages.delete_records import DeleteRecordsRequest
-from klamm.log.dirs import checkpoint, log_dirs
+from klamm.log.dirs import log_dirs
 from klamm.log.dirs.loading import Loading
+from klamm.log.disk import checkpoint
 from klamm.server.config.broker_config import BrokerConfig
 from tests.server.config.quiet_world import World, run
 

@@ -15,7 +15,7 @@ from klamm.kproto import apis, errors
 from klamm.kproto.messages.alter_replica_log_dirs import AlterReplicaLogDirsRequest
 from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest
 from klamm.kproto.metadata_records import ConfigRecord
-from klamm.log.dirs import checkpoint
+from klamm.log.disk import checkpoint
 from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
 from klamm.metadata.node_metadata import MetadataNode
 from klamm.runtime.io_thread import InlineIo

@@ -7,7 +7,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto.uuids import uuid_text
-from klamm.log.dirs import checkpoint, meta_properties
+from klamm.log.dirs import meta_properties
+from klamm.log.disk import checkpoint
 from klamm.log.partition import partition_metadata
 from klamm.log.producers import producer_snapshot
 from klamm.log.tools.dump import data_files

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from klamm.log.dirs import checkpoint
+from klamm.log.disk import checkpoint
 from klamm.log.tools.dump.data_files import partition_name
 from klamm.log.tools.repair.actions import WRITE, Action, Actions
 from klamm.log.tools.repair.partition_repair import PartitionPlan, repair_partition
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.checkpoint import TopicPartition
+    from klamm.log.disk.checkpoint import TopicPartition
     from klamm.log.disk.disk import Disk
     from klamm.log.tools.verify.directory_check import DirectoryChecked
     from klamm.log.tools.verify.partition_check import PartitionChecked

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import PARTITION_LEADER_EPOCH_AT
 from klamm.kproto.uuids import uuid_text
-from klamm.log.dirs.log_dir import LogDir
+from klamm.log.disk.log_dir import LogDir
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import epoch_checkpoint, partition_metadata, recovery
 from klamm.log.segment.segment_names import (

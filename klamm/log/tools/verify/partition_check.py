@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from klamm.log.dirs import checkpoint
+from klamm.log.disk import checkpoint
 from klamm.log.partition import epoch_checkpoint, partition_metadata
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.log.segment.segment_names import LOG_SUFFIX, file_stem

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from klamm.cli.main import main
-from klamm.log.dirs import checkpoint
+from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import RealDisk
 from tests.log.data_directory import flip, logs
 

@@ -15,8 +15,9 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.log.dirs import checkpoint, meta_properties
+from klamm.log.dirs import meta_properties
 from klamm.log.dirs.dir_checkpoints import DirCheckpoints
+from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import LockedError
 from klamm.system.descriptors import is_short
 
