@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import argparse
 import asyncio
 import json
+import os
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from typing import Any
 
 from klamm.client.channel import Channel, Channels
@@ -16,11 +16,12 @@ from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.schema import Message
-from klamm.launch.services import OptionalServices, add_service_arguments
-from klamm.log.disk.memory_disk import MemoryDisk
+from klamm.launch.node import NodeInProcess
+from klamm.launch.plan import plan_cluster
+from klamm.launch.spec import ClusterSpec
+from klamm.log.disk.disk import Disk
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
-from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
 
 
@@ -74,17 +75,23 @@ class ServedNode:
 
 
 @asynccontextmanager
-async def served_node(*arguments: str, **settings: str) -> AsyncIterator[ServedNode]:
-    """`arguments`: those of `klamm start` for HTTP services."""
-    parser = argparse.ArgumentParser()
-    add_service_arguments(parser)
-    config = BrokerConfig.load(profile="test", overrides={"listeners": "PLAINTEXT://127.0.0.1:0", **settings})
-    services = OptionalServices(parser.parse_args(arguments or ["--http", "0"]), config)
-    node = Node(config, disk=MemoryDisk(), optional_services=services.new)
+async def started_node(spec: ClusterSpec, disk: Disk | None = None) -> AsyncIterator[NodeInProcess]:
+    """The single node of a spec, in memory and on a free port. `disk`: that of an earlier node."""
+    spec = spec._replace(memory=True, port=None if "listeners" in spec.settings else 0)
+    (plan,) = plan_cluster(spec, {name: text for name, text in os.environ.items() if name.startswith("KLAMM_")}).nodes
+    node = NodeInProcess(plan)
+    node.disk = disk or node.disk
     await node.start()
-    served = ServedNode(node, services.addresses())
     try:
-        yield served
+        yield node
     finally:
-        served.close()
         await node.stop()
+
+
+@asynccontextmanager
+async def served_node(*services: str, disk: Disk | None = None, **settings: str) -> AsyncIterator[ServedNode]:
+    """`services`: fields of the spec to switch on, by default `http`. Each gets a free port."""
+    fields = {name: True if name == "console_remote" else 0 for name in services or ["http"]}
+    async with started_node(ClusterSpec(settings=settings, **fields), disk) as started:
+        with closing(ServedNode(started.node, dict(started.serving.urls))) as served:
+            yield served

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import shutil
 import sys
+import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import ClassVar
@@ -15,12 +16,14 @@ from typing import ClassVar
 from compat.harness.cluster import HERE, ClusterTarget, NodeTarget, Place
 from compat.harness.ports import free_port
 from compat.harness.targets import CLUSTER_ID, KlammTarget
-from klamm.launch.directories import ClusterNode, ClusterOptions, assign_nodes, prepare
+from klamm.launch.directories import LOG_DIRECTORY, SETTINGS_FILE
+from klamm.launch.plan import plan_cluster
+from klamm.launch.spec import ClusterSpec
 from klamm.log.disk.disk import RealDisk
 from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.config.local_cluster import CLIENTS, LocalNode, settings_of
+from klamm.server.config.local_cluster import CLIENTS, LocalNode, node_ids, settings_of
 from klamm.server.config.profiles import CONTROLLER
-from klamm.server.config.properties import parse_properties
+from klamm.server.config.properties import escape_value, parse_properties
 from klamm.server.formatting import format_directories
 
 PROFILE = "kafka"
@@ -29,9 +32,8 @@ PROFILE = "kafka"
 class KlammNode(NodeTarget, KlammTarget):
     """One node of a cluster, started by its own server.properties."""
 
-    def __init__(self, prepared: ClusterNode, python: str, place: Place) -> None:
-        super().__init__(python=python, directory=Path(prepared.directory))
-        node = prepared.node
+    def __init__(self, node: LocalNode, directory: Path, python: str, place: Place) -> None:
+        super().__init__(python=python, directory=directory)
         self.place = place
         self.host = place.host
         self.name = f"klamm node {node.node_id}"
@@ -40,7 +42,7 @@ class KlammNode(NodeTarget, KlammTarget):
         self.is_controller = bool(node.controller_port)
         self.port = node.port
         self.controller_port = node.controller_port
-        self._settings_file = prepared.settings_file
+        self._settings_file = str(directory / SETTINGS_FILE)
 
     @property
     def log_dirs(self) -> list[Path]:
@@ -101,25 +103,32 @@ class KlammCluster(ClusterTarget):
         self.python = python
         # Topics that are created without a number of replicas have one on both sides.
         given = {"default.replication.factor": "1", **(overrides or {})}
-        options = ClusterOptions(str(self.directory), nodes, controllers, port=0, profile=PROFILE, settings=given)
-        found = places or {}
-        laid_out = [
-            node._replace(host=place.host, controller_host=place.controller_host)
-            for node in assign_nodes(options)
-            for place in [found.get(node.node_id, HERE)]
+        place_of = {node_id: (places or {}).get(node_id, HERE) for node_id, _, _ in node_ids(nodes, controllers)}
+        placed = [
+            LocalNode(
+                node_id,
+                place_of[node_id].host,
+                free_port() if is_broker else 0,
+                free_port() if is_controller else 0,
+                place_of[node_id].controller_host,
+            )
+            for node_id, is_broker, is_controller in node_ids(nodes, controllers)
         ]
-        if static_voters:
-            prepared = _with_static_voters(options, laid_out)
-        else:
-            if spare_controllers:
-                # A node that is added to the directory of a cluster does not vote.
-                prepare(
-                    options._replace(controllers=controllers - spare_controllers),
-                    CLUSTER_ID,
-                    laid_out[:-spare_controllers],
-                )
-            prepared = prepare(options, CLUSTER_ID, laid_out)
-        self._nodes = {one.node.node_id: KlammNode(one, python, found.get(one.node.node_id, HERE)) for one in prepared}
+        with tempfile.NamedTemporaryFile("w") as file:  # the settings of a file are written to those of the nodes
+            file.writelines(f"{name}={escape_value(value)}\n" for name, value in given.items())
+            file.flush()
+            spec = ClusterSpec(nodes, profile=PROFILE, config_file=file.name, data_dir=str(self.directory))
+            spec = spec._replace(features={"kraft.version": 0} if static_voters else {})
+            # A node that is added to the directory of a cluster does not vote.
+            for count in sorted({controllers - spare_controllers, controllers}):
+                planned = placed[: nodes + count]
+                plan = plan_cluster(spec._replace(controllers=count), {"CLUSTER_ID": CLUSTER_ID}, placed=planned)
+                with plan.open_directory():
+                    pass
+        self._nodes = {
+            node.node_id: KlammNode(node, self.directory / f"node-{node.node_id}", python, place_of[node.node_id])
+            for node in placed
+        }
         for node_id, own in (node_overrides or {}).items():
             self._nodes[node_id].set(own)
 
@@ -138,7 +147,7 @@ def new_controller(node_id: int, directory: Path, bootstrap_servers: str, settin
         "controller.listener.names": CONTROLLER,
         "controller.quorum.bootstrap.servers": bootstrap_servers,
     }
-    return KlammNode(_formatted(node, directory, {**settings, **own}), sys.executable, HERE)
+    return _formatted(node, directory, {**settings, **own})
 
 
 def new_broker(node_id: int, directory: Path, bootstrap_servers: str, settings: Mapping[str, str]) -> KlammNode:
@@ -151,28 +160,15 @@ def new_broker(node_id: int, directory: Path, bootstrap_servers: str, settings: 
         "controller.listener.names": CONTROLLER,
         "controller.quorum.bootstrap.servers": bootstrap_servers,
     }
-    return KlammNode(_formatted(node, directory, {**settings, **own}), sys.executable, HERE)
+    return _formatted(node, directory, {**settings, **own})
 
 
-def _with_static_voters(options: ClusterOptions, nodes: Sequence[LocalNode]) -> list[ClusterNode]:
-    """The nodes, formatted as by Kafka if `controller.quorum.voters` is set."""
-    return [
-        _formatted(
-            node,
-            Path(options.directory) / f"node-{node.node_id}",
-            settings_of(node, nodes, options.settings, static_voters=True),
-        )
-        for node in nodes
-    ]
-
-
-def _formatted(node: LocalNode, directory: Path, settings: Mapping[str, str]) -> ClusterNode:
-    one = ClusterNode(node, str(directory))
-    Path(one.log_directory).mkdir(parents=True)
-    settings = {**settings, "log.dirs": one.log_directory}
-    Path(one.settings_file).write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
-    _format(one.settings_file)
-    return one
+def _formatted(node: LocalNode, directory: Path, settings: Mapping[str, str]) -> KlammNode:
+    (directory / LOG_DIRECTORY).mkdir(parents=True)
+    settings = {**settings, "log.dirs": str(directory / LOG_DIRECTORY)}
+    (directory / SETTINGS_FILE).write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
+    _format(str(directory / SETTINGS_FILE))
+    return KlammNode(node, directory, sys.executable, HERE)
 
 
 def _format(settings_file: str) -> None:

@@ -5,18 +5,21 @@ from __future__ import annotations
 import argparse
 import os
 import sys
-from typing import TYPE_CHECKING
 
-from klamm.cli.start import add_config_arguments, load_config
-from klamm.kproto.release import KAFKA_RELEASE
-
-if TYPE_CHECKING:
-    from klamm.server.config.broker_config import BrokerConfig
-    from klamm.server.formatting import Formatted
+from klamm.cli.start import add_config_arguments, spec_of
+from klamm.kproto.uuids import uuid_bytes
+from klamm.launch.plan import plan_cluster
+from klamm.launch.runner import START_ERRORS, error_text
+from klamm.launch.spec import ClusterSpec
+from klamm.log.disk.disk import RealDisk
+from klamm.metadata.scram_arguments import parse_credential
+from klamm.runtime.entropy import SystemEntropy
+from klamm.server.config.broker_config import BrokerConfig
+from klamm.server.formatting import Formatted, format_directories, parse_initial_controllers
 
 _EPILOG = """\
-Nodes format their directories at the first start. Use this command to choose the cluster id, the feature
-levels or the voters beforehand.
+Nodes format their directories at the first start. Use this command to choose the cluster id, the voters
+or the first users beforehand.
 
 examples:
   klamm format --data-dir data --cluster-id MkU3OEVBNTcwNTJENDM2Qk
@@ -29,18 +32,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.epilog = _EPILOG
     add_config_arguments(parser)
     parser.add_argument("--cluster-id", metavar="ID", help="cluster id (default: a new one)")
-    parser.add_argument(
-        "--release-version",
-        metavar="RELEASE",
-        help=f"initial feature levels, as in this Kafka release: 4.0 to {KAFKA_RELEASE} (default: {KAFKA_RELEASE})",
-    )
-    parser.add_argument(
-        "--feature",
-        metavar="NAME=LEVEL",
-        action="append",
-        default=[],
-        help="initial level of one feature; can be repeated",
-    )
     voters = parser.add_mutually_exclusive_group()
     voters.add_argument(
         "--standalone", action="store_true", help="this controller is the only voter of the quorum (default)"
@@ -68,23 +59,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from klamm.log.dirs.meta_properties import InvalidMetaProperties
-    from klamm.log.disk.log_dir import LogDirError
-    from klamm.metadata.storage_format import StorageError
-    from klamm.server.config.values import ConfigError
-
     try:
         return _format(args)
-    except (ConfigError, LogDirError, StorageError, InvalidMetaProperties, ValueError) as error:
-        print(f"klamm: {error}", file=sys.stderr)
-    except OSError as error:
-        print(f"klamm: {error.strerror or error}{f': {error.filename}' if error.filename else ''}", file=sys.stderr)
-    return 1
+    except START_ERRORS as error:
+        print(f"klamm: {error_text(error)}", file=sys.stderr)
+        return 1
 
 
 def _format(args: argparse.Namespace) -> int:
-    from klamm.kproto.uuids import uuid_bytes
-
     if args.cluster_id is not None:
         uuid_bytes(args.cluster_id)
     config, (storage, failures) = format_node(args)
@@ -99,17 +81,14 @@ def _format(args: argparse.Namespace) -> int:
     return 0
 
 
+def load_config(args: argparse.Namespace) -> BrokerConfig:
+    """The configuration that `klamm start` would have with these arguments. Raises one of START_ERRORS."""
+    return plan_cluster(spec_of(args, ClusterSpec()), os.environ).nodes[0].config()
+
+
 def format_node(args: argparse.Namespace) -> tuple[BrokerConfig, Formatted]:
-    """Format the log directories of a node with the arguments of the command line.
-
-    Raises ConfigError, LogDirError, StorageError, InvalidMetaProperties, ValueError, OSError.
-    """
-    from klamm.log.disk.disk import RealDisk
-    from klamm.metadata.scram_arguments import parse_credential
-    from klamm.runtime.entropy import SystemEntropy
-    from klamm.server.formatting import format_directories, parse_initial_controllers
-
-    config = load_config(args, os.environ)
+    """Format the log directories of a node with the arguments of the command line. Raises one of START_ERRORS."""
+    config = load_config(args)
     voters = None
     if args.standalone and "controller" not in config.roles:
         raise ValueError("--standalone requires a controller: process.roles has only broker")
@@ -127,22 +106,6 @@ def format_node(args: argparse.Namespace) -> tuple[BrokerConfig, Formatted]:
         cluster_id=args.cluster_id or config.cluster_id,
         is_standalone="controller" in config.roles and not args.no_initial_controllers,
         initial_voters=voters,
-        feature_levels=_levels(args.release_version, args.feature),
+        feature_levels=spec_of(args, ClusterSpec()).feature_levels(),
         more_records=tuple(parse_credential(text, SystemEntropy().uuid) for text in args.add_scram),
     )
-
-
-def _levels(release: str | None, features: list[str]) -> dict[str, int]:
-    from klamm.metadata.features import METADATA_VERSION, metadata_version_of
-
-    levels = {} if release is None else {METADATA_VERSION: metadata_version_of(release)}
-    for entry in features:
-        name, equals, level = entry.partition("=")
-        if not equals or not level.isdecimal():
-            raise ValueError(f"--feature must have the form NAME=LEVEL with a number, not {entry!r}")
-        if name == METADATA_VERSION and release is not None:
-            raise ValueError(
-                f"--release-version sets {METADATA_VERSION}, too: remove it, or remove --feature {METADATA_VERSION}"
-            )
-        levels[name] = int(level)
-    return levels

@@ -1,55 +1,30 @@
-"""The process of one node that a supervisor runs, and its successors after restarts."""
+"""A node of a supervisor, as a rolling restart sees it."""
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-import os
-import signal
-from typing import TYPE_CHECKING, Final
+from types import SimpleNamespace
 
-if TYPE_CHECKING:
-    from klamm.launch.directories import ClusterNode
-
-READY_FILE: Final = "ready.json"
-LEAVE: Final = signal.SIGUSR1
-"""The signal after which a node hands over its partitions, then removes its ready file."""
-RESTART_DELAY_S: Final = 0.5
-RESTART_DELAY_MAX_S: Final = 30.0
+from klamm.launch.child import NodeProcess as Child
+from klamm.system.processes import ChildProcess
 
 
 class NodeProcess:
     """`is_restarting`: it was asked to stop and is started again at once. `has_ended`: it is not started again."""
 
-    def __init__(self, node: ClusterNode) -> None:
-        self.node = node
-        self.node_id = node.node.node_id
-        self.name = f"node-{self.node_id}"
-        self.ready_file = os.path.join(node.directory, READY_FILE)
-        self.process: asyncio.subprocess.Process | None = None
-        self.is_ready = False
-        self.is_restarting = False
-        self.has_ended = False
-        self.short_runs = 0
-        """How often in a row it ended soon after its start."""
+    def __init__(self, child: Child) -> None:
+        self.child, self.node_id, self.name = child, child.plan.node_id, child.name
+        self.node = SimpleNamespace(node=child.plan)
+        self.is_restarting = self.has_ended = False
 
     @property
-    def is_running(self) -> bool:
-        return self.process is not None and self.process.returncode is None
+    def is_ready(self) -> bool:
+        return self.child.is_ready
 
     @property
-    def restart_delay_s(self) -> float:
-        return min(RESTART_DELAY_S * 2.0**self.short_runs, RESTART_DELAY_MAX_S)
+    def process(self) -> ChildProcess | None:
+        return self.child.process
 
-    def clear_ready(self) -> None:
-        """Remove the ready file."""
-        self.is_ready = False
-        with contextlib.suppress(FileNotFoundError):
-            os.remove(self.ready_file)
-
-    def send(self, signal_number: int) -> None:
-        """Send a signal if the process is running."""
-        if self.process is not None and self.is_running:
-            # Not `send_signal`: it polls the process first, and then the event loop never gets the exit status.
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(self.process.pid, signal_number)
+    def send(self, _: int) -> None:
+        """Ask it to stop, over its pipe."""
+        if self.process is not None:
+            self.process.send("stop")

@@ -54,7 +54,10 @@ def write_ready(path: str, ready: Mapping[str, Any]) -> None:
         return
     if _is_special(path):
         try:
-            descriptor = os.open(path, os.O_WRONLY | os.O_NONBLOCK)
+            flags = os.O_WRONLY
+            if sys.platform != "win32":
+                flags |= os.O_NONBLOCK
+            descriptor = os.open(path, flags)
         except OSError as error:
             if error.errno != errno.ENXIO:
                 raise

@@ -1,7 +1,6 @@
-"""Runs nodes as child processes: starts them together, forwards signals, and restarts nodes that die if requested.
+"""`klamm start --brokers`: watches the processes of the nodes, restarts them if requested, and reports each change.
 
-Every line that a node writes is printed with the node's name in front. Each node holds one end of a pipe to the
-supervisor, so it stops when the supervisor is gone.
+Every line that a node writes is printed with the node's name in front.
 """
 
 from __future__ import annotations
@@ -10,260 +9,178 @@ import asyncio
 import contextlib
 import json
 import os
-import signal
 import sys
+import threading
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Final, TextIO
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, Final
 
-from klamm.cli.node_process import LEAVE, NodeProcess
-from klamm.cli.rolling_restart import HealthCheck, RollingRestart
-from klamm.launch.directories import ClusterNode
+from klamm.cli.client_access import OPEN, Access
+from klamm.cli.node_process import NodeProcess
+from klamm.cli.ready_file import write_ready
+from klamm.cli.rolling_restart import Health, RollingRestart, check_health
+from klamm.launch.child import NodeProcess as Child
+from klamm.launch.directories import STATE_FILE
+from klamm.launch.plan import ClusterPlan
+from klamm.launch.runner import NodeEnded, Runner
+from klamm.server.config.addresses import parse_address
+from klamm.server.security.node_secret import node_login, secret_from
+from klamm.system import processes
 
-_POLL_S: Final = 0.02
-_READ_BYTES: Final = 65536
-_LEAVE_TIMEOUT_S: Final = 10.0
+RESTART_DELAY_S: Final = 0.5
+RESTART_DELAY_MAX_S: Final = 30.0
 SHORT_RUN_S: Final = 10.0
 """If a node dies earlier than this, the delay before its next start grows."""
 
-Command = Callable[[ClusterNode, str, int], Sequence[str]]
-"""Node, ready file and file descriptor of the pipe -> command line of its process."""
-
 
 class Supervisor:
-    """Call `run` once. `on_change` gets the contents of the ready file: when all nodes serve for the first time, and
+    """Create it in its event loop, and call `run` once.
+
+    `on_change(ready, is_first)` gets the content of the ready file: when all nodes serve for the first time, and
     whenever one has died or is back.
     """
 
     def __init__(
         self,
-        nodes: Iterable[ClusterNode],
-        command: Command,
-        *,
-        restart: bool = False,
-        environment: Callable[[ClusterNode], Mapping[str, str]] | None = None,
-        on_change: Callable[[Mapping[str, Any]], None] | None = None,
-        is_json: bool = False,
-        output: TextIO | None = None,
-        check_health: HealthCheck | None = None,
+        plan: ClusterPlan,
+        on_change: Callable[[Mapping[str, Any], bool], None],
+        log_format: str = "text",
+        log_level: str = "info",
     ) -> None:
-        """Without `check_health`, rolling restarts are refused."""
-        self.nodes = [NodeProcess(node) for node in nodes]
-        self._command = command
-        self._restart = restart
-        self._environment = environment
-        self._on_change = on_change
-        self._is_json = is_json
-        self._output = output or sys.stderr
+        children = [Child(node, self._write, log_format, log_level) for node in plan.nodes]
+        self.runner = Runner(plan, children)
+        self.nodes = [NodeProcess(child) for child in children]
+        self._on_change, self._is_json = on_change, log_format == "json"
+        self._output_lock = threading.Lock()
         self._stopping = asyncio.Event()
-        self._interrupts = 0
-        self._has_served = False
+        self._is_interrupted = self._has_served = False
         self._status = 0
-        self._pipe = (-1, -1)
         self._rolling: RollingRestart | None = None
-        if check_health is not None:
-            self._rolling = RollingRestart(self.nodes, check_health, self._log, self._notify)
+        if not plan.spec.memory:
+            self._rolling = RollingRestart(self.nodes, self._check_health, self._log, self._notify)
 
     async def run(self) -> int:
         """Start all nodes and wait until all have ended. Returns the exit status: 0 after a clean stop."""
-        self._pipe = os.pipe()
-        loop = asyncio.get_running_loop()
-        for number in (signal.SIGTERM, signal.SIGINT):
-            loop.add_signal_handler(number, self._on_signal, number)
-        loop.add_signal_handler(signal.SIGUSR1, self._start_rolling_restart)
+        processes.on_stop(self.stop, self._interrupt)
+        processes.on_user_signal(partial(self.on_command, b"restart"))
+        watching = None
         try:
-            running = [asyncio.ensure_future(self._keep_running(node)) for node in self.nodes]
-            serving = asyncio.ensure_future(self._await_all_ready())
-            await asyncio.gather(*running)
-            serving.cancel()
+            if await self.runner.start_unless(self._stopping):
+                self._notify(is_first=True)
+                watching = asyncio.gather(*map(self._keep_running, self.nodes))
+                watching.add_done_callback(lambda _: self._on_all_ended())
+                await self._stopping.wait()
+        except NodeEnded as error:
+            self._report_failure(str(error))
         finally:
-            for number in (signal.SIGTERM, signal.SIGINT, signal.SIGUSR1):
-                loop.remove_signal_handler(number)
+            self._stopping.set()
             if self._rolling is not None:
                 self._rolling.close()
-            for node in self.nodes:
-                node.send(signal.SIGKILL)
-                node.clear_ready()
-            for end in self._pipe:
-                os.close(end)
-        if not self._stopping.is_set():
-            self._log("all nodes have ended")
-            return 1
+            await self.runner.stop()
+        if watching is not None:
+            await watching
+        elif not self._status:  # stopped during the start
+            for node in self.runner.nodes:
+                self._report_failure(node.ended.result() if node.ended.done() else "")
         return self._status
 
     def stop(self) -> None:
-        """Stop all nodes: brokers before controllers, which move their partitions."""
-        if not self._stopping.is_set():
-            self._stopping.set()
-            self._stop_task = asyncio.ensure_future(self._stop_in_order())
+        self._stopping.set()
 
-    def _start_rolling_restart(self) -> None:
+    def on_command(self, line: bytes) -> None:
+        """A line from the program that has started klamm. All but `restart` are ignored."""
+        if line != b"restart" or self._stopping.is_set():
+            return
         if self._rolling is None:
             self._log("no rolling restart with --memory: the nodes would lose their data")
-        elif not self._stopping.is_set():
+        elif not self._has_served:
+            self._log("no rolling restart: the cluster is still starting")
+        else:
             self._rolling.start()
 
-    async def _stop_in_order(self) -> None:
-        for is_controller in (False, True):
-            chosen = [node for node in self.nodes if (node.node.node.roles == ("controller",)) is is_controller]
-            if not is_controller:
-                await self._await_leave([node for node in chosen if "controller" in node.node.node.roles])
-            for node in chosen:
-                node.send(signal.SIGTERM)
-                node.send(signal.SIGCONT)  # a suspended process handles SIGTERM only when it continues
-            for node in chosen:
+    def _interrupt(self) -> None:
+        if self._is_interrupted:
+            self._log("killing all nodes")
+            for node in self.nodes:
                 if node.process is not None:
-                    await node.process.wait()
-
-    async def _await_leave(self, nodes: Sequence[NodeProcess]) -> None:
-        """Let brokers hand over their partitions while all of them are running.
-
-        They are the controllers, too: when the first ones stop, the last one has no quorum, and waits for it in vain.
-        """
-        leaving = [node for node in nodes if node.is_ready]
-        if len(leaving) < 2:
-            return
-        for node in leaving:
-            node.send(LEAVE)
-            node.send(signal.SIGCONT)
-        deadline = time.monotonic() + _LEAVE_TIMEOUT_S
-        while any(node.is_running and os.path.exists(node.ready_file) for node in leaving):
-            if time.monotonic() >= deadline:
-                return
-            await asyncio.sleep(_POLL_S)
-
-    def _on_signal(self, number: int) -> None:
-        if number == signal.SIGINT:
-            self._interrupts += 1
-            if self._interrupts > 1:
-                self._log("killing all nodes")
-                for node in self.nodes:
-                    node.send(signal.SIGKILL)
-                return
+                    node.process.kill()
+        self._is_interrupted = True
         self.stop()
 
-    async def _await_all_ready(self) -> None:
-        while not all(node.is_ready for node in self.nodes):
-            await asyncio.sleep(_POLL_S)
-        self._has_served = True
-        self._notify()
+    def _report_failure(self, failure: str) -> None:
+        if failure:
+            self._log(failure)
+            self._status = 1
+
+    def _on_all_ended(self) -> None:
+        if not self._stopping.is_set():
+            self._report_failure("all nodes have ended")
+            self.stop()
 
     async def _keep_running(self, node: NodeProcess) -> None:
-        """Run a node, and start it again if it should be."""
-        try:
-            while await self._run_once(node):
-                pass
-        finally:
-            node.has_ended = True
+        """Wait for the end of a node that serves, and start it again if it should be."""
+        child, short_runs, started = node.child, 0, time.monotonic()
+        while True:
+            failure = await asyncio.shield(child.ended)
+            if self._stopping.is_set():
+                self._report_failure(failure)
+                break
+            is_short = time.monotonic() - started < SHORT_RUN_S and not node.is_restarting
+            short_runs = short_runs + 1 if is_short else 0
+            if not await self._await_restart(node, min(RESTART_DELAY_S * 2.0**short_runs, RESTART_DELAY_MAX_S)):
+                break
+            started = time.monotonic()
+            with contextlib.suppress(NodeEnded):
+                await child.start()
+                self._log(f"{node.name} is ready again")
+                self._notify()
+        node.has_ended = True
 
-    async def _run_once(self, node: NodeProcess) -> bool:
-        """Run a node until it ends. Returns whether to start it again."""
-        if self._stopping.is_set():
-            return False
-        status = await self._run_process(node)
-        node.clear_ready()
-        if self._stopping.is_set():
-            if status not in (0, -signal.SIGTERM):  # SIGTERM: it came before the node had its handler
-                self._status = 1
-                self._log(f"{node.name} ended with {_status_text(status)}")
-            return False
-        if not self._has_served:
-            self._log(f"{node.name} ended with {_status_text(status)} before it was ready")
-            self._status = 1
-            self.stop()
-            return False
+    async def _await_restart(self, node: NodeProcess, delay_s: float) -> bool:
+        """Report the end of a node. Returns whether it is to start again now."""
         if node.is_restarting:
             node.is_restarting = False
-            node.short_runs = 0
             self._notify()
             return True
-        plan = f"; restarting in {node.restart_delay_s:g} s" if self._restart else ""
-        self._log(f"{node.name} ended with {_status_text(status)}{plan}")
+        is_restarted = self.runner.plan.spec.restart
+        then = f"; restarting in {delay_s:g} s" if is_restarted else ""
+        self._log(f"{node.name} ended with {processes.status_text(node.child.status)}{then}")
         self._notify()
-        if self._restart:
+        if is_restarted:
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._stopping.wait(), node.restart_delay_s)
-        return self._restart
+                await asyncio.wait_for(self._stopping.wait(), delay_s)
+        return is_restarted and not self._stopping.is_set()
 
-    async def _run_process(self, node: NodeProcess) -> int:
-        node.clear_ready()
-        started = time.monotonic()
-        process = node.process = await asyncio.create_subprocess_exec(
-            *self._command(node.node, node.ready_file, self._pipe[0]),
-            stdin=asyncio.subprocess.DEVNULL,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.STDOUT,
-            pass_fds=(self._pipe[0],),
-            start_new_session=True,  # Ctrl-C goes to the supervisor only, which forwards it
-            env=None if self._environment is None else self._environment(node.node),
-        )
+    async def _check_health(self) -> Health:
+        brokers = [node for node in self.runner.nodes if "broker" in node.plan.roles]
+        addresses = [parse_address(node.plan.address_for_nodes or node.serving.address) for node in brokers]
+        plan = brokers[0].plan
+        access = Access(login=node_login(secret_from(plan.environ))) if plan.address_for_nodes else OPEN
+        return await check_health([address for address in addresses if address is not None], access)
+
+    def _notify(self, *, is_first: bool = False) -> None:
+        self._has_served = True
         if self._stopping.is_set():
-            node.send(signal.SIGTERM)
-        assert process.stdout is not None
-        copying = asyncio.ensure_future(self._copy_lines(node.name, process.stdout))
-        watching = asyncio.ensure_future(self._await_ready(node))
-        status = await process.wait()
-        watching.cancel()
-        await copying
-        node.short_runs = node.short_runs + 1 if time.monotonic() - started < SHORT_RUN_S else 0
-        return status
-
-    async def _await_ready(self, node: NodeProcess) -> None:
-        while not os.path.exists(node.ready_file):
-            await asyncio.sleep(_POLL_S)
-        node.is_ready = True
-        if self._has_served:
-            self._log(f"{node.name} is ready again")
-            self._notify()
-
-    async def _copy_lines(self, name: str, stream: asyncio.StreamReader) -> None:
-        rest = b""
-        while data := await stream.read(_READ_BYTES):
-            *lines, rest = (rest + data).split(b"\n")
-            for line in lines:
-                self._write(name, line)
-            self._output.flush()
-        if rest:
-            self._write(name, rest)
-            self._output.flush()
-
-    def _write(self, name: str, line: bytes) -> None:
-        text = line.decode(errors="replace")
-        if not self._is_json:
-            self._output.write(f"{name} | {text}\n")
-        elif text.startswith('{"'):
-            self._output.write(f'{{"node": "{name}", {text[1:]}\n')
-        else:
-            self._output.write(json.dumps({"node": name, "message": text}) + "\n")
-
-    def _log(self, text: str) -> None:
-        """Print a line of the supervisor itself."""
-        self._output.write((json.dumps({"node": None, "message": text}) if self._is_json else f"klamm: {text}") + "\n")
-        self._output.flush()
-
-    def _notify(self) -> None:
-        if self._on_change is None or not self._has_served:
             return
-        brokers = [node.node.node.address for node in self.nodes if node.node.node.port]
-        rows = [
-            {
-                "id": node.node_id,
-                "pid": node.process.pid if node.is_ready and node.process is not None else None,
-                "address": node.node.node.address,
-                "roles": list(node.node.node.roles),
-            }
-            for node in self.nodes
-        ]
-        ready: dict[str, Any] = {"bootstrap_servers": ",".join(brokers), "nodes": rows}
+        ready = self.runner.ready()
         if self._rolling is not None:
             ready["restart"] = self._rolling.state
-        self._on_change(ready)
+        if (directory := self.runner.plan.nodes[0].cluster_dir) is not None:
+            write_ready(os.path.join(directory, STATE_FILE), {"pid": os.getpid(), **ready})
+        self._on_change(ready, is_first)
 
+    def _write(self, name: str | None, text: str) -> None:
+        """Print a line of a node, or of the supervisor itself."""
+        if not self._is_json:
+            line = f"klamm: {text}" if name is None else f"{name} | {text}"
+        elif name is not None and text.startswith('{"'):
+            line = f'{{"node": "{name}", {text[1:]}'
+        else:
+            line = json.dumps({"node": name, "message": text})
+        with self._output_lock, contextlib.suppress(OSError):  # the nodes keep running without a reader of their log
+            sys.stderr.write(f"{line}\n")
+            sys.stderr.flush()
 
-def _status_text(status: int) -> str:
-    if status >= 0:
-        return f"status {status}"
-    try:
-        return signal.Signals(-status).name
-    except ValueError:
-        return f"signal {-status}"
+    def _log(self, text: str) -> None:
+        self._write(None, text)

@@ -1,40 +1,39 @@
-"""The directories of a cluster on one machine: `node-1`, `node-2`, ... in the data directory, each with a
-`server.properties` and the log directory `data`.
+"""The data directory of a cluster on one machine: `node-1`, `node-2`, ..., each with a `server.properties` and the log
+directory `data`. In directories that earlier versions of `Cluster` wrote, `node-1` is the log directory itself.
 
-The first start assigns the ports, formats all nodes with one cluster id, and makes all controllers the initial voters
-of the quorum (KIP-853). Later starts keep the ports of the controllers, which are in the metadata. Controllers that are
-added later become voters with kafka-metadata-quorum add-controller, or by controller.quorum.auto.join.enable.
+The first start formats all nodes with one cluster id, and makes the controllers the voters of the quorum. Dynamic
+voters (KIP-853) are in the metadata log, with their ports and directory ids. Static voters are in the settings, so
+their ports can change. A later start is compared with what is stored before anything is written.
 """
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import os
 import re
-import socket
-from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+import struct
+import time
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from klamm.cli.kept_port import is_free
-from klamm.cli.node_process import READY_FILE
-from klamm.kproto.uuids import uuid_text
+from klamm.kproto import records
+from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.uuids import ZERO
 from klamm.launch.own_files import has_other_data, is_ready_file
 from klamm.launch.settings_sources import read_properties
-from klamm.log.dirs.meta_properties import FILE as META_PROPERTIES
-from klamm.log.dirs.meta_properties import read as read_meta_properties
+from klamm.log.dirs import meta_properties
 from klamm.log.disk.disk import LockedError, ReadOnlyDisk, RealDisk
 from klamm.log.disk.log_dir import LOCK
-from klamm.metadata.storage_format import StorageError
-from klamm.runtime.entropy import SystemEntropy
+from klamm.metadata.raft.history import QuorumHistory, quorum_records
+from klamm.metadata.raft.voters import ReplicaKey, Voter, VoterSet
+from klamm.metadata.snapshot_file import decode_snapshot, file_name, find_snapshots
+from klamm.metadata.storage_format import METADATA_PARTITION_DIR, StorageError
+from klamm.server.config.addresses import parse_voters
 from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.config.environment import settings_from
-from klamm.server.config.listeners import parse_listeners
-from klamm.server.config.local_cluster import CLIENTS, LocalNode, node_ids, refuse_reserved, settings_of
-from klamm.server.config.profiles import CONTROLLER, DEFAULT_HOST
+from klamm.server.config.local_cluster import AUTO_JOIN, CONTROLLER_ID_FIRST
+from klamm.server.config.profiles import CONTROLLER
 from klamm.server.config.properties import Property, escape_value
-from klamm.server.config.values import ConfigError, Paths
 from klamm.server.formatting import format_directories, parse_initial_controllers
 
 log = logging.getLogger(__name__)
@@ -42,301 +41,297 @@ log = logging.getLogger(__name__)
 SETTINGS_FILE: Final = "server.properties"
 LOG_DIRECTORY: Final = "data"
 STATE_FILE: Final = "cluster.json"
-"""The state of the running cluster, written by the process with the lock."""
-_PREFIX: Final = "node-"
+"""The state of the running cluster, written by the command that has the lock."""
 _FORMATTING_FILE: Final = "formatting"
+"""The cluster id and the voters of a new cluster, until all nodes are formatted."""
 _HEADER: Final = "# Written by `klamm start --brokers`"
-_chosen_ports: Final = deque[int](maxlen=1000)
+_STOPPING_S: Final = 5.0
+"""How long a start waits for nodes that are stopping because their parent was killed."""
 
 
-class ClusterOptions(NamedTuple):
-    """The options of the command line. `port` is the first broker's; 0 means free ports.
+class _StoredNode(NamedTuple):
+    """`end`: the epoch and offset of the last record of its metadata log; None if it has never run."""
 
-    `settings` are written to the files of all nodes. `environ` and `overrides` are passed to the nodes later, and only
-    checked here. `references`: settings as the user has written them, with the variables of config providers. The files
-    get these, and so no secrets.
-    """
-
-    directory: str
-    brokers: int
-    controllers: int = 0
-    host: str = DEFAULT_HOST
-    port: int = 9092
-    profile: str = "test"
-    settings: Mapping[str, str] = {}
-    environ: Mapping[str, str] = {}
-    overrides: Mapping[str, str] = {}
-    in_memory: bool = False
-    references: Mapping[str, str] = {}
+    log_directory: str
+    identity: meta_properties.MetaProperties | None
+    settings: Mapping[str, str]
+    end: tuple[int, int] | None
+    voters: VoterSet
 
 
-class ClusterNode(NamedTuple):
-    """One node and its own directory."""
+class NewNode(NamedTuple):
+    """What a start writes for a node: the content of its settings file, and the configuration for formatting."""
 
-    node: LocalNode
-    directory: str
-
-    @property
-    def settings_file(self) -> str:
-        return os.path.join(self.directory, SETTINGS_FILE)
-
-    @property
-    def log_directory(self) -> str:
-        return os.path.join(self.directory, LOG_DIRECTORY)
+    properties: Sequence[Property]
+    config: BrokerConfig
 
 
-@contextmanager
-def locked(directory: str) -> Iterator[None]:
-    """Hold the lock of a cluster's directory, and create the directory if necessary. Raises StorageError, OSError."""
-    os.makedirs(directory, exist_ok=True)
-    try:
-        lock = RealDisk().lock(os.path.join(directory, LOCK))
-    except LockedError:
-        raise StorageError(
-            f"{directory} is in use: its cluster is already running. Stop it, or choose another --data-dir"
-        ) from None
-    try:
-        yield
-    finally:
-        lock.release()
+class ClusterDirectory:
+    """What a directory has now. Only `open` writes. Raises StorageError, InvalidMetaProperties, OSError."""
+
+    def __init__(self, path: str) -> None:
+        self.path, self._shown = os.path.abspath(path), path
+        if is_in_use(path):
+            raise self._in_use()
+        names = os.listdir(path) if os.path.isdir(path) else []
+        ids = sorted(int(match[1]) for name in names if (match := re.fullmatch(r"node-([1-9][0-9]*)", name)))
+        self._nodes = {node_id: _read_node(self._of_node(node_id)) for node_id in ids}
+        self._formatted = {node_id: node.identity for node_id, node in self._nodes.items() if node.identity}
+        self.cluster_id = next((identity.cluster_id for identity in self._formatted.values()), None)
+        newest = max(self._nodes.values(), key=lambda node: (bool(node.voters.voters), node.end or ()), default=None)
+        self.voters = VoterSet(()) if newest is None else newest.voters
+        """The dynamic voters."""
+        self.is_new = not self._formatted
+        self.initial_voters: str | None = None
+        """The voters of an earlier start that did not finish formatting."""
+        self._refuse_to_replace(_FORMATTING_FILE, rb"\A[^\n]+\n(\d+@\S+)?\Z")
+        with contextlib.suppress(FileNotFoundError), open(f"{self.path}/{_FORMATTING_FILE}", encoding="utf-8") as file:
+            if text := file.read():
+                self.cluster_id, self.initial_voters = text.split("\n")
+                self.voters = parse_initial_controllers(self.initial_voters) if self.initial_voters else VoterSet(())
+                self.is_new = True
+
+    # -- paths --
+
+    def _of_node(self, node_id: int) -> str:
+        return os.path.join(self.path, f"node-{node_id}")
+
+    def settings_file(self, node_id: int) -> str:
+        return os.path.join(self._of_node(node_id), SETTINGS_FILE)
+
+    def log_directory(self, node_id: int) -> str:
+        """A new node gets the layout of the others."""
+        if node_id in self._formatted:
+            return self._nodes[node_id].log_directory
+        if any(self._nodes[other].log_directory == self._of_node(other) for other in self._formatted):
+            return self._of_node(node_id)
+        return os.path.join(self._of_node(node_id), LOG_DIRECTORY)
+
+    # -- what the next start must respect --
+
+    def last_port(self, node_id: int, listener: str) -> int:
+        """The port of a listener at the last start; 0 if it is unknown."""
+        listeners = self._nodes[node_id].settings.get("listeners", "") if node_id in self._nodes else ""
+        match = re.search(rf"(?:^|,){listener}://[^,]*:(\d+)(?:,|$)", listeners)
+        return int(match[1]) if match else 0
+
+    def controller_port(self, node_id: int) -> int:
+        """The port at which other nodes will look for a controller; 0 if it can have any."""
+        if not self.voters.voters:
+            return 0
+        ports = [endpoint.port for endpoint in self.voters.endpoints(node_id) if endpoint.name == CONTROLLER]
+        return ports[0] if ports else self.last_port(node_id, CONTROLLER)
+
+    def replaces_voter(self, node_id: int) -> bool:
+        """Whether a controller has lost the disk with which it voted, and has not joined the quorum again yet."""
+        if self.is_new or not self.voters.voters:
+            return False
+        if (voter := self.voters.voter(node_id)) is not None:
+            return self._is_own(voter) and not self._is_intact(voter)
+        # It removes the former voter before it adds itself, and the last start may have ended in between.
+        return node_id in self._nodes and self._nodes[node_id].settings.get(AUTO_JOIN) == "true"
+
+    def check(self, ids: Collection[int], controllers: Collection[int], cluster_id: str | None) -> None:
+        """Raises StorageError unless the nodes `ids` can start here without damage or loss."""
+        if self.is_new and any(
+            os.path.exists(os.path.join(self.path, name)) for name in (meta_properties.FILE, METADATA_PARTITION_DIR)
+        ):
+            raise StorageError(f"{self._shown} has the data of a single node: choose another --data-dir")
+        self._check_identities(cluster_id)
+        voter_ids = [voter.node_id for voter in self.voters.voters if self._is_own(voter)] or self._static_voters()
+        is_separate = min(controllers) >= CONTROLLER_ID_FIRST
+        if any((node_id >= CONTROLLER_ID_FIRST) != is_separate for node_id in voter_ids):
+            had = "whose brokers are its controllers" if is_separate else "with separate controllers"
+            way_out = "without --controllers" if is_separate else f"with --controllers {max(voter_ids) % 100}"
+            raise StorageError(f"{self._shown} has a cluster {had}, and roles cannot change: start it {way_out}")
+        # A node that has never run and is no voter is left from a start that failed.
+        needed = [node_id for node_id, node in self._nodes.items() if node.end or node_id in voter_ids]
+        if missing := [node_id for node_id in needed if node_id not in ids]:
+            raise StorageError(
+                f"{self._shown} has a cluster that includes node {_listed(missing)}: "
+                "use its --brokers and --controllers"
+            )
+        self._check_majority(controllers)
+        if has_other_data(os.path.join(self.path, STATE_FILE), is_ready_file):
+            raise self._not_klamms(STATE_FILE)
+        for node_id in ids:
+            self._refuse_to_replace(os.path.join(f"node-{node_id}", SETTINGS_FILE), re.escape(_HEADER.encode()))
+        deadline = time.monotonic() + _STOPPING_S
+        while running := [node_id for node_id, node in self._nodes.items() if is_in_use(node.log_directory)]:
+            if time.monotonic() > deadline:
+                raise StorageError(f"{self._shown} is in use: node {_listed(running)} is running. Stop it first")
+            time.sleep(0.05)
+
+    def _check_identities(self, cluster_id: str | None) -> None:
+        for node_id, identity in self._formatted.items():
+            directory = self.log_directory(node_id)
+            if identity.node_id != node_id:
+                raise StorageError(f"{directory} has the data of node {identity.node_id}: restore or remove it")
+            if identity.cluster_id != self.cluster_id:
+                clusters = ", ".join(f"node-{other} to {each.cluster_id}" for other, each in self._formatted.items())
+                raise StorageError(
+                    f"the nodes in {self._shown} belong to different clusters ({clusters}): move the wrong ones away"
+                )
+        if None not in (cluster_id, self.cluster_id) and cluster_id != self.cluster_id:
+            raise StorageError(
+                f"the nodes belong to cluster {self.cluster_id}, not {cluster_id}: remove CLUSTER_ID, or choose "
+                "another --data-dir"
+            )
+
+    def _check_majority(self, controllers: Collection[int]) -> None:
+        if self.voters.voters and not self.is_new:
+            # A new disk cannot vote, so the others must be able to elect a leader.
+            lost = [voter.node_id for voter in self.voters.voters if self._is_own(voter) and not self._is_intact(voter)]
+            if 2 * len(lost) >= len(self.voters.voters):
+                raise StorageError(
+                    f"the quorum in {self._shown} cannot elect a leader: of its voters {_listed(self.voters.ids)}, "
+                    f"node {_listed(lost)} has lost its data. Restore it, or choose another --data-dir"
+                )
+        elif any(node.end for node in self._nodes.values()):
+            # Static voters vote with any disk: empty ones could elect one of them, and the metadata would be lost.
+            empty = [node_id for node_id in controllers if node_id not in self._nodes or not self._nodes[node_id].end]
+            if 2 * len(empty) > len(controllers):
+                raise StorageError(
+                    f"most controllers in {self._shown} have no data (node {_listed(empty)}), and would replace the "
+                    "metadata of the others. Restore them, add fewer nodes at a time, or choose another --data-dir"
+                )
+
+    def _static_voters(self) -> list[int]:
+        if self.voters.voters or self.is_new:
+            return []
+        texts = (self._nodes[node_id].settings.get("controller.quorum.voters") for node_id in self._formatted)
+        voters = parse_voters(next(filter(None, texts), "").split(","))
+        return list(voters or self._formatted)  # without settings files, every node was a voter
+
+    def _is_intact(self, voter: Voter) -> bool:
+        identity = self._formatted.get(voter.node_id)
+        return identity is not None and voter.matches(ReplicaKey(voter.node_id, identity.directory_id or ZERO))
+
+    def _is_own(self, voter: Voter) -> bool:
+        """Whether a voter was started here. Users can add others, such as controllers of Kafka."""
+        texts = [node.settings.get("controller.quorum.bootstrap.servers", "") for node in self._nodes.values()]
+        addresses = set(",".join(texts).split(",")) - {""}
+        is_listed = any(f"{endpoint.host}:{endpoint.port}" in addresses for endpoint in voter.endpoints)
+        return is_listed or not addresses or self._is_intact(voter)
+
+    def _refuse_to_replace(self, name: str, klamms: bytes) -> None:
+        if has_other_data(os.path.join(self.path, name), lambda data: re.search(klamms, data) is not None):
+            raise self._not_klamms(name)
+
+    def _not_klamms(self, name: str) -> StorageError:
+        path = os.path.join(self._shown, name)
+        return StorageError(f"klamm has not written {path}, and would replace it: choose another --data-dir")
+
+    def _in_use(self) -> StorageError:
+        return StorageError(
+            f"{self._shown} is in use: its cluster is already running. Stop it, or choose another --data-dir"
+        )
+
+    # -- writing --
+
+    @contextlib.contextmanager
+    def open(
+        self, nodes: Mapping[int, NewNode], initial_voters: str, feature_levels: Mapping[str, int]
+    ) -> Iterator[None]:
+        """Lock the directory, write the settings of the nodes, and format the new ones.
+
+        Raises StorageError, LogDirError, OSError.
+        """
+        os.makedirs(self.path, exist_ok=True)
+        disk, state_file = RealDisk(), os.path.join(self.path, STATE_FILE)
+        try:
+            lock = disk.lock(os.path.join(self.path, LOCK))
+        except LockedError:
+            raise self._in_use() from None
+        try:
+            _remove(state_file)  # left by a killed process
+            formatting = os.path.join(self.path, _FORMATTING_FILE)
+            if self.is_new:
+                cluster_id = next(iter(nodes.values())).config.cluster_id
+                disk.write_atomic(formatting, f"{cluster_id}\n{initial_voters}".encode())
+            voters = parse_initial_controllers(initial_voters) if initial_voters else None
+            for node_id, (properties, config) in nodes.items():
+                _write_settings(self.settings_file(node_id), properties)
+                if node_id not in self._formatted:
+                    format_directories(
+                        config,
+                        disk,
+                        cluster_id=config.cluster_id,
+                        is_standalone=False,
+                        initial_voters=voters,
+                        feature_levels=feature_levels,
+                    )
+            _remove(formatting)
+            yield
+        finally:
+            _remove(state_file)
+            lock.release()
 
 
 def is_in_use(directory: str) -> bool:
-    """Whether the cluster of a directory is running."""
+    """Whether the cluster or the node of a directory is running."""
     path = os.path.join(directory, LOCK)
     return os.path.exists(path) and ReadOnlyDisk().is_locked(path)
 
 
-def assign_nodes(options: ClusterOptions) -> list[LocalNode]:
-    """Assign ids and ports to the nodes. Raises ConfigError, StorageError."""
-    ids = node_ids(options.brokers, options.controllers)
-    _check_directory(options, [node_id for node_id, _, _ in ids])
-    return _with_ports(options, ids)
+def _read_node(directory: str) -> _StoredNode:
+    disk, data = ReadOnlyDisk(), os.path.join(directory, LOG_DIRECTORY)
+    if not os.path.isdir(directory):
+        raise StorageError(f"{directory} is not a directory: move it away, or choose another --data-dir")
+    inner, outer = (meta_properties.read(disk, os.path.join(each, meta_properties.FILE)) for each in (data, directory))
+    if inner and outer:
+        log.warning("%s has a second node, of cluster %s: to use that, move %s away", directory, outer.cluster_id, data)
+    log_directory = directory if outer and not inner else data
+    settings = {}
+    with contextlib.suppress(FileNotFoundError):
+        settings = {entry.name: entry.value for entry in read_properties(os.path.join(directory, SETTINGS_FILE))}
+    return _StoredNode(log_directory, inner or outer, settings, *_read_quorum(log_directory))
 
 
-def prepare(
-    options: ClusterOptions, cluster_id: str | None = None, nodes: Sequence[LocalNode] | None = None
-) -> list[ClusterNode]:
-    """Plan and create the nodes. Raises the errors of `plan_nodes` and `create_nodes`."""
-    return create_nodes(options, plan_nodes(options, nodes), cluster_id)
+def _read_quorum(log_directory: str) -> tuple[tuple[int, int] | None, VoterSet]:
+    """The end of a node's metadata log, and the voters there."""
+    disk, path = ReadOnlyDisk(), os.path.join(log_directory, METADATA_PARTITION_DIR)
+    history, start, end = QuorumHistory(), 0, None
+    # What can be read counts: the node repairs or reports a damaged log when it starts.
+    with contextlib.suppress(FileNotFoundError, KafkaError, ProtocolError):
+        for snapshot_id in find_snapshots(disk, path)[-1:]:
+            snapshot = decode_snapshot(disk.read(f"{path}/{file_name(snapshot_id)}"), path)
+            history.load(snapshot_id.offset - 1, snapshot.kraft_version, snapshot.voters)
+            start = snapshot_id.offset
+            end = (snapshot_id.epoch, start - 1) if start else None
+        for batch in _batches_from(path, start):
+            if batch.base_offset >= start:
+                end = batch.partition_leader_epoch, batch.last_offset
+                history.add(quorum_records(batch) if batch.is_control else ())
+    return end, history.voters
 
 
-PlannedNodes = list[tuple[ClusterNode, dict[str, str]]]
-"""Nodes with the contents of their settings files."""
+def _batches_from(path: str, offset: int) -> Iterator[records.Batch]:
+    """The batches of a log, from shortly before `offset` on. The index saves reading a week of earlier ones."""
+    bases = sorted(int(name[:-4]) for name in os.listdir(path) if re.fullmatch(r"\d{20}\.log", name))
+    for base in bases[max(sum(base <= offset for base in bases) - 1, 0) :]:
+        index = b""
+        with contextlib.suppress(FileNotFoundError), open(f"{path}/{base:020}.index", "rb") as file:
+            index = file.read() if base < offset else b""
+        entries = struct.iter_unpack(">II", index[: len(index) // 8 * 8])
+        with open(f"{path}/{base:020}.log", "rb") as file:
+            file.seek(max((position for delta, position in entries if base + delta <= offset), default=0))
+            yield from records.batches(file.read())
 
 
-def plan_nodes(options: ClusterOptions, nodes: Sequence[LocalNode] | None = None) -> PlannedNodes:
-    """Check the settings of all nodes (by default those of `assign_nodes`) without writing anything.
-
-    Raises ConfigError, StorageError.
-    """
-    all_nodes = assign_nodes(options) if nodes is None else list(nodes)
-    placed = [
-        ClusterNode(node, os.path.abspath(os.path.join(options.directory, f"{_PREFIX}{node.node_id}")))
-        for node in all_nodes
-    ]
-    for layer in (options.settings, options.overrides, {v.name: v.value for v in settings_from(options.environ)}):
-        refuse_reserved(layer)
-    found = []
-    for one in placed:
-        settings = settings_of(one.node, all_nodes, options.settings, static_voters=options.in_memory)
-        settings["log.dirs"] = Paths.of(one.log_directory)
-        _config_of(options, one.node, settings)  # reports an invalid setting once, before any node starts
-        found.append((one, settings))
-    return found
-
-
-def _config_of(options: ClusterOptions, node: LocalNode, settings: Mapping[str, str]) -> BrokerConfig:
-    return BrokerConfig.load(
-        profile=options.profile,
-        properties=[Property(name, value, 0) for name, value in settings.items()],
-        environ=options.environ,
-        overrides={**options.overrides, **node.overrides},
-    )
-
-
-def create_nodes(options: ClusterOptions, nodes: PlannedNodes, cluster_id: str | None = None) -> list[ClusterNode]:
-    """Write the settings of the nodes, and format new ones.
-
-    Raises StorageError, LogDirError, InvalidMetaProperties, OSError.
-    """
-    for one, settings in nodes:
-        os.makedirs(one.directory, exist_ok=True)
-        former = _known_port(one.settings_file, CLIENTS)
-        if former and not options.port and former != one.node.port:
-            message = "node %d listens on port %d: port %d of the last start is in use"
-            log.info(message, one.node.node_id, one.node.port, former)
-        given = {name: text for name, text in options.references.items() if settings[name] == options.settings[name]}
-        _write_settings(one.settings_file, {**settings, **given})
-    if not options.in_memory:
-        _format(options, nodes, cluster_id)
-    return [one for one, _ in nodes]
-
-
-def _check_directory(options: ClusterOptions, ids: list[int]) -> None:
-    """Check that the directory has no other cluster, no single node, and no user's file that a start would replace.
-
-    Raises StorageError.
-    """
-    if not os.path.isdir(options.directory):
-        return
-    if os.path.exists(os.path.join(options.directory, META_PROPERTIES)):
-        raise StorageError(f"{options.directory} has the data of a single node: choose another --data-dir")
-    names = [name.removeprefix(_PREFIX) for name in os.listdir(options.directory) if name.startswith(_PREFIX)]
-    held = sorted(int(name) for name in names if name.isdecimal())
-    if missing := [node_id for node_id in held if node_id not in ids]:
-        listed = ", ".join(map(str, missing))
-        raise StorageError(
-            f"{options.directory} has a cluster that includes node {listed}: use its --brokers and --controllers"
-        )
-    written = {STATE_FILE: is_ready_file, _FORMATTING_FILE: _is_formatting}
-    for node_id in ids:
-        written[os.path.join(f"{_PREFIX}{node_id}", SETTINGS_FILE)] = _is_settings_file
-        written[os.path.join(f"{_PREFIX}{node_id}", READY_FILE)] = is_ready_file
-    for name, is_klamms in written.items():
-        if has_other_data(path := os.path.join(options.directory, name), is_klamms):
-            raise StorageError(f"klamm has not written {path}, and would replace it: choose another --data-dir")
-
-
-def _is_settings_file(data: bytes) -> bool:
-    return _HEADER.encode() in data
-
-
-def _is_formatting(data: bytes) -> bool:
-    return re.fullmatch(rb"[^\n]+\n\d+@\S+", data) is not None
-
-
-def _with_ports(options: ClusterOptions, ids: list[tuple[int, bool, bool]]) -> list[LocalNode]:
-    """Assign consecutive ports from `options.port`, brokers first, or free ones.
-
-    Controllers keep the ports of earlier starts. So do brokers that get free ports, if possible.
-    """
-    needed = sum(is_broker + is_controller for _, is_broker, is_controller in ids)
-    if options.port:
-        ports = list(range(options.port, options.port + needed))
-    else:
-        ports = free_ports(needed, options.host)
-    brokers = [node_id for node_id, is_broker, _ in ids if is_broker]
-    controllers = [node_id for node_id, _, is_controller in ids if is_controller]
-    of_broker = dict(zip(brokers, ports, strict=False))
-    if not options.port:
-        kept_ports = {node_id: _known_port(_settings_file(options, node_id), CLIENTS) for node_id in brokers}
-        of_broker |= {
-            node_id: port
-            for node_id, port in kept_ports.items()
-            if port and port not in ports and is_free(options.host, port)
-        }
-    of_controller = dict(zip(controllers, ports[len(brokers) :], strict=True))
-    for node_id in controllers:
-        if kept := _known_port(_settings_file(options, node_id), CONTROLLER):
-            of_controller[node_id] = kept
-    used = [*of_broker.values(), *of_controller.values()]
-    if twice := {port for port in used if used.count(port) > 1}:
-        listed = ", ".join(map(str, sorted(twice)))
-        raise ConfigError(
-            "--port",
-            str(options.port),
-            f"ports that do not conflict with the controllers' ports of an earlier start ({listed})",
-        )
-    if max(used) > 65535:
-        raise ConfigError("--port", str(options.port), f"a port with {needed - 1} more above it, up to 65535")
-    return [
-        LocalNode(node_id, options.host, of_broker.get(node_id, 0), of_controller.get(node_id, 0))
-        for node_id, _, _ in ids
-    ]
-
-
-def free_ports(count: int, host: str = DEFAULT_HOST) -> list[int]:
-    """TCP ports that are free now. The last ones that were returned are left out: their nodes may not listen yet."""
-    probes, ports = [], list[int]()
-    try:
-        while len(ports) < count:
-            probe = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
-            probes.append(probe)
-            probe.bind((host, 0))
-            if (port := int(probe.getsockname()[1])) not in _chosen_ports:
-                ports.append(port)
-        _chosen_ports.extend(ports)
-        return ports
-    finally:
-        for probe in probes:
-            probe.close()
-
-
-def _settings_file(options: ClusterOptions, node_id: int) -> str:
-    return os.path.join(options.directory, f"{_PREFIX}{node_id}", SETTINGS_FILE)
-
-
-def _known_port(settings_file: str, listener: str) -> int | None:
-    """The port of a listener in the settings file of an earlier start."""
-    try:
-        known = {entry.name: entry.value for entry in read_properties(settings_file)}
-    except FileNotFoundError:
-        return None
-    protocols = dict.fromkeys((CONTROLLER, CLIENTS), "PLAINTEXT")
-    listeners = parse_listeners("listeners", known.get("listeners", "").split(","), protocols)
-    return next((endpoint.port for endpoint in listeners if endpoint.name == listener), None)
-
-
-def _write_settings(path: str, settings: Mapping[str, str]) -> None:
+def _write_settings(path: str, properties: Sequence[Property]) -> None:
+    os.makedirs(os.path.dirname(path), exist_ok=True)
     lines = [f"{_HEADER}. Changes are lost at the next start.\n"]
-    lines += [f"{name}={escape_value(value)}\n" for name, value in settings.items()]
+    lines += [f"{entry.name}={escape_value(entry.value)}\n" for entry in properties]
     with open(f"{path}.tmp", "w", encoding="utf-8", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
         file.writelines(lines)
     os.replace(f"{path}.tmp", path)
 
 
-def cluster_id_of(node: ClusterNode) -> str | None:
-    """The cluster id of a node's directory; None if it is not formatted."""
-    found = read_meta_properties(RealDisk(), os.path.join(node.log_directory, META_PROPERTIES))
-    return None if found is None else found.cluster_id
-
-
-class _Formatting(NamedTuple):
-    """The common values of a new cluster, kept in a file until all nodes are formatted."""
-
-    cluster_id: str
-    voters: str
-
-
-def _format(options: ClusterOptions, planned: PlannedNodes, cluster_id: str | None) -> None:
-    """Format new nodes. In a new cluster, the controllers are the initial voters."""
-    nodes = [one for one, _ in planned]
-    disk = RealDisk()
-    found = [read_meta_properties(disk, os.path.join(one.log_directory, META_PROPERTIES)) for one in nodes]
-    known = next((one.cluster_id for one in found if one is not None), None)
-    if known is not None and cluster_id not in (None, known):
-        raise StorageError(
-            f"the nodes belong to cluster {known}, not {cluster_id}: remove CLUSTER_ID, or choose another --data-dir"
-        )
-    path = os.path.join(options.directory, _FORMATTING_FILE)
-    formatting = _read_formatting(path)
-    if formatting is None and known is None:
-        formatting = _new_formatting(nodes, cluster_id)
-        disk.write_atomic(path, "\n".join(formatting).encode())
-    voters = None if formatting is None else parse_initial_controllers(formatting.voters)
-    chosen = known or (formatting.cluster_id if formatting is not None else cluster_id)
-    for (one, settings), properties in zip(planned, found, strict=True):
-        if properties is None:
-            config = _config_of(options, one.node, settings)
-            format_directories(config, disk, cluster_id=chosen, is_standalone=False, initial_voters=voters)
-    if formatting is not None:
+def _remove(path: str) -> None:
+    with contextlib.suppress(FileNotFoundError):
         os.remove(path)
 
 
-def _new_formatting(nodes: list[ClusterNode], cluster_id: str | None) -> _Formatting:
-    entropy = SystemEntropy()
-    voters = [
-        f"{node.node_id}@{node.quorum_address}:{uuid_text(entropy.uuid())}" for node, _ in nodes if node.controller_port
-    ]
-    return _Formatting(cluster_id or uuid_text(entropy.uuid()), ",".join(voters))
-
-
-def _read_formatting(path: str) -> _Formatting | None:
-    """The values of an earlier start that did not finish formatting."""
-    try:
-        with open(path, encoding="utf-8") as file:
-            cluster_id, voters = file.read().split("\n")
-    except FileNotFoundError:
-        return None
-    return _Formatting(cluster_id, voters)
+def _listed(ids: Collection[int]) -> str:
+    return ", ".join(map(str, ids))

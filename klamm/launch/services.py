@@ -1,20 +1,20 @@
-"""The HTTP services of `klamm start`. They are off by default, and only imported if they are switched on.
+"""The HTTP services of a node, and their ports: one for each, or a common one. Each is imported if it is switched on.
 
-A further service is a class with the interface `HttpService` and a row in `SERVICES`.
+A further service is a class with the interface `HttpService`, a row in `SERVICES`, and a field of `ClusterSpec`.
 """
 
 from __future__ import annotations
 
-import argparse
-import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from klamm.cli.service_ports import DEFAULT, SHARED, ServicePorts, plan_ports
+from klamm.launch.spec import SERVICE_PORTS, SHARED
 from klamm.server.config.addresses import Address, address_text, parse_voters
+from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.values import ConfigError
 
 if TYPE_CHECKING:
+    from klamm.launch.ports import Ports
     from klamm.runtime.network import Network
     from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
@@ -42,11 +42,9 @@ class Surroundings(NamedTuple):
 
 
 class ServiceRow(NamedTuple):
-    """`name`: the flag, and the key in the ready file. `home`: the path of the address in the ready file."""
+    """`name`: the field of the spec, and the key in the ready file. `home`: the path of its URL there."""
 
     name: str
-    port: int
-    help: str
     new: Callable[[Surroundings], HttpService]
     home: str = ""
 
@@ -85,82 +83,61 @@ def _new_console(surroundings: Surroundings) -> HttpService:
 
 
 SERVICES: Final = (
-    ServiceRow("registry", 8081, "run a Schema Registry", _new_registry),
-    ServiceRow("rest", 8082, "serve records and topics as Confluent's REST Proxy does", _new_rest),
-    ServiceRow("metrics", 9404, "serve metrics for Prometheus", _new_metrics, "/metrics"),
-    ServiceRow("console", 9021, "run the web console", _new_console, "/console/"),
+    ServiceRow("registry", _new_registry),
+    ServiceRow("rest", _new_rest),
+    ServiceRow("metrics", _new_metrics, "/metrics"),
+    ServiceRow("console", _new_console, "/console/"),
 )
 """On a common port, the first service with a path gets its requests."""
-_DEFAULT_PORTS: Final = {SHARED: 8080} | {row.name: row.port for row in SERVICES}
 
 
-def add_service_arguments(parser: argparse.ArgumentParser) -> None:
-    services = parser.add_argument_group(
-        "HTTP services",
-        "each with an optional port (0: a free port); with --brokers: one for each broker, on consecutive ports",
-    )
-    for row in SERVICES:
-        _add_flag(services, row.name, f"{row.help} (default port: {row.port})")
-    _add_flag(services, SHARED, f"run all of them on one port (default: {_DEFAULT_PORTS[SHARED]})")
-    services.add_argument("--console-remote", action="store_true", help="serve the console to other machines, too")
-    parser.add_argument("--registry-nodes", help=argparse.SUPPRESS)
-    parser.add_argument("--console-nodes", help=argparse.SUPPRESS)
-
-
-def _add_flag(group: argparse._ArgumentGroup, name: str, text: str) -> None:
-    group.add_argument(f"--{name}", type=int, nargs="?", const=DEFAULT, metavar="PORT", help=text)
-
-
-def _ports(args: argparse.Namespace, listeners: Sequence[int], brokers: int = 1) -> ServicePorts:
-    requested = {name: getattr(args, name) for name in (*(row.name for row in SERVICES), SHARED)}
-    return plan_ports(requested, _DEFAULT_PORTS, listeners, brokers)
-
-
-class OptionalServices:
+class HttpServices:
     """Those of one node. Raises ConfigError if its configuration does not allow them."""
 
-    def __init__(self, args: argparse.Namespace, config: BrokerConfig) -> None:
-        self._host = config.listeners.broker[0].host if config.listeners.broker else ""
-        self._ports = _ports(args, [listener.port for listener in config.listeners.broker])
-        self._registries = parse_voters((args.registry_nodes or "").split(",")) or {}
-        self._consoles = parse_voters((args.console_nodes or "").split(",")) or {}
-        self._is_console_remote: bool = args.console_remote
-        self._opened: dict[str, HttpPort] = {}
-        if "broker" in config.roles:
-            return
-        shared = {} if self._ports.shared is None else {SHARED: self._ports.shared}
-        for name, port in (self._ports.own | shared).items():
+    def __init__(
+        self,
+        config: BrokerConfig,
+        requested: Mapping[str, int | bool],
+        peers: Mapping[str, Collection[str]],
+        environ: Mapping[str, str],
+        *,
+        is_console_remote: bool,
+    ) -> None:
+        self._ports = first_ports(requested, [listener.port for listener in config.listeners.broker])
+        if "broker" not in config.roles:
+            name, port = next(iter(self._ports.items()))
             raise ConfigError(f"--{name}", port, "a node that is a broker; this one is a controller")
+        self._host = config.listeners.broker[0].host
+        self._registries, self._consoles = (
+            parse_voters(list(peers.get(name) or peers.get(SHARED, ()))) or {} for name in ("registry", "console")
+        )
+        self._environ, self._is_console_remote = environ, is_console_remote
+        self._opened: dict[str, HttpPort] = {}
 
     def new(self, broker: Broker, network: Network) -> list[Service]:
-        rows = [row for row in SERVICES if self._ports.port_of(row.name) is not None]
-        if not rows:
-            return []
         from klamm.server.http_services import HttpPort
 
-        access, network = _protected(broker, network)
+        access, to_peers = _protected(broker, network, self._environ)
         services: dict[str, HttpService] = {}
-        for row in rows:
-            surroundings = Surroundings(
-                broker, network, dict(services), self._registries, self._consoles, self._is_console_remote, access
-            )
-            services[row.name] = row.new(surroundings)
-        for name, port in self._ports.own.items():
-            self._opened[name] = HttpPort(broker, network, Address(self._host, port), [services[name]], access)
-        ports = list(self._opened.values())
-        if self._ports.shared is not None:
-            together = [name for name in services if name not in self._ports.own]
-            address = Address(self._host, self._ports.shared)
-            ports.append(HttpPort(broker, network, address, [services[name] for name in together], access))
-            self._opened.update(dict.fromkeys(together, ports[-1]))
+        for row in SERVICES:
+            if row.name in self._ports or SHARED in self._ports:
+                surroundings = Surroundings(
+                    broker, to_peers, dict(services), self._registries, self._consoles, self._is_console_remote, access
+                )
+                services[row.name] = row.new(surroundings)
+        ports = []
+        for name, port in self._ports.items():
+            names = [each for each in services if each not in self._ports] if name == SHARED else [name]
+            ports.append(HttpPort(broker, network, Address(self._host, port), [services[n] for n in names], access))
+            self._opened.update(dict.fromkeys(names, ports[-1]))
         return [*services.values(), *ports]
 
-    def addresses(self) -> dict[str, str]:
-        """Name -> URL, for the ready file."""
+    def urls(self) -> dict[str, str]:
+        """Name -> URL, once the node serves."""
         return {row.name: self._opened[row.name].url + row.home for row in SERVICES if row.name in self._opened}
 
 
-def _protected(broker: Broker, network: Network) -> tuple[HttpAccess | None, Network]:
+def _protected(broker: Broker, network: Network, environ: Mapping[str, str]) -> tuple[HttpAccess | None, Network]:
     """What protects the services of a broker, and the network for requests between them. Raises ConfigError."""
     from klamm.server.http_services import http_listener
     from klamm.server.security.node_secret import secret_from
@@ -170,7 +147,7 @@ def _protected(broker: Broker, network: Network) -> tuple[HttpAccess | None, Net
         return None, network
     from klamm.server.security.http_access import HttpAccess
 
-    access = HttpAccess(broker, secret_from(os.environ))
+    access = HttpAccess(broker, secret_from(environ))
     if access.tls is not None:
         from klamm.server.security.outgoing import TlsNetwork
 
@@ -179,50 +156,55 @@ def _protected(broker: Broker, network: Network) -> tuple[HttpAccess | None, Net
     return access, network
 
 
-class ClusterServices:
-    """Those of a cluster on this machine: one of each kind for each broker. Raises ConfigError."""
+# -- ports --
 
-    def __init__(
-        self,
-        args: argparse.Namespace,
-        brokers: Mapping[int, Address],
-        free_ports: Callable[[int], list[int]],
-        *,
-        is_encrypted: bool,
-    ) -> None:
-        """`brokers`: their listeners for clients, by id. `is_encrypted`: these have TLS, and so the services."""
-        self._scheme = "https" if is_encrypted else "http"
-        self._is_console_remote: bool = args.console_remote
-        ports = _ports(args, [each.port for each in brokers.values()], len(brokers))
-        first = ports.own | ({} if ports.shared is None else {SHARED: ports.shared})
-        free = iter(free_ports(len(brokers) * list(first.values()).count(0)))
-        self._addresses: dict[str, dict[int, Address]] = {
-            name: {
-                node_id: Address(listener.host, port + index if port else next(free))
-                for index, (node_id, listener) in enumerate(brokers.items())
-            }
-            for name, port in first.items()
-        }
 
-    def _of(self, name: str) -> dict[int, Address]:
-        return self._addresses.get(name) or self._addresses.get(SHARED, {})
+def plan_services(
+    requested: Mapping[str, int | bool], brokers: Mapping[int, Address], other_ports: Collection[int], ports: Ports
+) -> tuple[dict[int, dict[str, int]], dict[str, list[str]]]:
+    """One of each service for each broker: their ports by broker, and `id@host:port` of all by service.
 
-    def arguments(self, node_id: int) -> list[str]:
-        """Those of the command line of one node."""
-        arguments = []
-        for name, addresses in self._addresses.items():
-            if node_id in addresses:
-                arguments += [f"--{name}", str(addresses[node_id].port)]
-        for name in ("registry", "console") if arguments else ():
-            if known := self._of(name):
-                nodes = ",".join(f"{other}@{address_text(*address)}" for other, address in known.items())
-                arguments += [f"--{name}-nodes", nodes]
-        return arguments + (["--console-remote"] if self._is_console_remote else [])
+    `brokers`: their listeners for clients. Raises ConfigError, OSError.
+    """
+    first = first_ports(requested, [*(address.port for address in brokers.values()), *other_ports], len(brokers))
+    by_broker = {
+        node_id: {name: ports.take(address.host, port and port + index) for name, port in first.items()}
+        for index, (node_id, address) in enumerate(brokers.items())
+    }
+    hosts = {node_id: advertised_host(address.host) for node_id, address in brokers.items()}
+    peers = {
+        name: [f"{node_id}@{address_text(hosts[node_id], own[name])}" for node_id, own in by_broker.items()]
+        for name in first
+    }
+    return by_broker, peers
 
-    def addresses(self) -> dict[str, str]:
-        """Name -> URLs, for the ready file."""
-        return {
-            row.name: ",".join(f"{self._scheme}://{address_text(*address)}{row.home}" for address in addresses.values())
-            for row in SERVICES
-            if (addresses := self._of(row.name))
-        }
+
+def first_ports(requested: Mapping[str, int | bool], listeners: Collection[int], brokers: int = 1) -> dict[str, int]:
+    """The first of the consecutive ports of each service that has its own; 0 for free ones. Raises ConfigError.
+
+    `listeners`: the ports for Kafka's protocol.
+    """
+    taken = {port: "the Kafka listener" for port in listeners if port}
+    ports = {name: _claim(name, port, taken, brokers) for name, port in requested.items() if port is not True}
+    for name, port in requested.items():
+        if port is True and (name == SHARED or SHARED not in requested):
+            ports[name] = _claim(name, _first_free(SERVICE_PORTS[name], taken, brokers), taken, brokers)
+    return ports
+
+
+def _claim(name: str, port: int, taken: dict[int, str], brokers: int) -> int:
+    if port:
+        for each in range(port, port + brokers):
+            if each in taken:
+                other = taken[each]
+                way_out = "" if SHARED in (name, other[2:]) or other[:2] != "--" else ", or --http for a common port"
+                raise ConfigError(f"--{name}", port, f"another port: {other} has {each}{way_out}")
+            taken[each] = f"--{name}"
+    return port
+
+
+def _first_free(port: int, taken: Collection[int], brokers: int) -> int:
+    """The default port, or the next one if other services need it, such as with several brokers."""
+    while any(each in taken for each in range(port, port + brokers)):
+        port += 1
+    return port

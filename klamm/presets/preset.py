@@ -9,12 +9,12 @@ from typing import Final, NamedTuple
 
 from klamm.kproto.request import ANONYMOUS
 from klamm.presets.certificates import Files, certificates
-from klamm.server.config.addresses import address_text
+from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.config.local_cluster import LocalNode
 from klamm.server.config.profiles import CONTROLLER
 from klamm.server.config.values import ConfigError
-from klamm.server.security.node_secret import only_for_nodes
+from klamm.server.security.node_secret import jaas_config, only_for_nodes
 
 log = logging.getLogger(__name__)
 
@@ -28,12 +28,7 @@ USERS: Final = {USER: "admin-secret", "alice": "alice-secret", "bob": "bob-secre
 _VALIDATOR: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler"
 _INTERNAL: Final = "INTERNAL"
 SCRAM_MECHANISM: Final = "SCRAM-SHA-512"
-_MECHANISMS: Final = {PLAIN: "PLAIN", SCRAM: SCRAM_MECHANISM, OAUTH: "OAUTHBEARER"}
-LOGIN_MODULES: Final = {
-    "PLAIN": "org.apache.kafka.common.security.plain.PlainLoginModule",
-    SCRAM_MECHANISM: "org.apache.kafka.common.security.scram.ScramLoginModule",
-    "OAUTHBEARER": "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
-}
+MECHANISMS: Final = {PLAIN: "PLAIN", SCRAM: SCRAM_MECHANISM, OAUTH: "OAUTHBEARER"}
 
 
 class Preset(NamedTuple):
@@ -41,23 +36,27 @@ class Preset(NamedTuple):
     """That of the listener for clients."""
     mechanism: str
     """The SASL mechanism; "" without one."""
-    login_module: str
     settings: dict[str, str]
     files: Files | None
     """None without TLS."""
     has_client_certificate: bool
-    scram_users: dict[str, str]
-    """Credentials to create in the metadata."""
     token_url: str = ""
     """Where clients get tokens, once the issuer runs."""
 
+    @property
+    def has_scram_users(self) -> bool:
+        """Whether the credentials of USERS have to be in the metadata."""
+        return self.mechanism == SCRAM_MECHANISM
 
-def beside(chosen: Preset, node: LocalNode, secret: str, given: Mapping[str, str]) -> dict[str, str]:
-    """The last settings of a node that has the listeners of `node` for the cluster itself, beside that of the preset.
+
+def with_node_listeners(
+    chosen: Preset, clients: Address | None, node: LocalNode, secret: str, given: Mapping[str, str]
+) -> dict[str, str]:
+    """The last settings of a node with the preset's listener at `clients`, and those of `node` for the cluster itself.
 
     `given`: its settings so far, with those of the preset.
     """
-    listeners = [chosen.settings["listeners"], f"{_INTERNAL}://{node.address}"] if node.port else []
+    listeners = [f"{chosen.protocol}://{address_text(*clients)}", f"{_INTERNAL}://{node.address}"] if clients else []
     listeners += [f"{CONTROLLER}://{node.quorum_address}"] if node.controller_port else []
     settings = {"listeners": ",".join(listeners)}
     if node.port:
@@ -70,8 +69,6 @@ def parse_kinds(text: str) -> list[str]:
     kinds = [kind.strip().lower() for kind in text.split(",") if kind.strip()]
     if not kinds or any(kind not in KINDS for kind in kinds) or sum(kind in _LOGINS for kind in kinds) > 1:
         raise ConfigError("--secure", text, f"some of {', '.join(KINDS)}, but only one of {', '.join(_LOGINS)}")
-    if ACL in kinds and not {CLIENT_TLS, *_LOGINS} & set(kinds):
-        log.warning("acl refuses nothing without mtls, plain, scram or oauth: all clients are the same super user")
     return kinds
 
 
@@ -95,14 +92,14 @@ def preset(kinds: Collection[str], folder: Path, host: str, port: int) -> Preset
         if login is not None:  # with SASL, only the setting of the listener counts
             settings[f"listener.name.{protocol.lower()}.ssl.client.auth"] = settings.pop("ssl.client.auth")
     if login is not None:
-        mechanism, options = _MECHANISMS[login], ""
-        if login != OAUTH:  # Kafka's module takes any option for a part of a token
-            options = f' username="{USER}" password="{USERS[USER]}"'
+        mechanism = MECHANISMS[login]
+        # Kafka's module for tokens takes any option for a part of a token.
+        options = {} if login == OAUTH else {"username": USER, "password": USERS[USER]}
         if login == PLAIN:
-            options += "".join(f' user_{name}="{password}"' for name, password in USERS.items())
+            options |= {f"user_{name}": password for name, password in USERS.items()}
         settings["sasl.enabled.mechanisms"] = mechanism
-        settings[f"listener.name.{protocol.lower()}.{mechanism.lower()}.sasl.jaas.config"] = (
-            f"{LOGIN_MODULES[mechanism]} required{options};"
+        settings[f"listener.name.{protocol.lower()}.{mechanism.lower()}.sasl.jaas.config"] = jaas_config(
+            mechanism, options
         )
     if login == OAUTH:
         from klamm.presets.token_issuer import AUDIENCE, ISSUER, key_set
@@ -114,15 +111,8 @@ def preset(kinds: Collection[str], folder: Path, host: str, port: int) -> Preset
             "sasl.oauthbearer.expected.issuer": ISSUER,
         }
     if ACL in kinds:
-        # Without users, all clients have the same name.
         known = f"User:{USER}" if login or CLIENT_TLS in kinds else ANONYMOUS
+        if known == ANONYMOUS:
+            log.warning("acl refuses nothing without mtls, plain, scram or oauth: all clients are the same super user")
         settings |= {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": known}
-    return Preset(
-        protocol,
-        _MECHANISMS.get(login or "", ""),
-        LOGIN_MODULES[_MECHANISMS[login]] if login else "",
-        settings,
-        files,
-        CLIENT_TLS in kinds,
-        USERS if login == SCRAM else {},
-    )
+    return Preset(protocol, MECHANISMS.get(login or "", ""), settings, files, CLIENT_TLS in kinds)

@@ -7,9 +7,10 @@ from pathlib import Path
 from typing import Final
 
 from klamm.presets.certificates import STORE_PASSWORD, Files
-from klamm.presets.preset import LOGIN_MODULES, USER, USERS, Preset
+from klamm.presets.preset import MECHANISMS, USER, USERS, Preset
 from klamm.server.config.profiles import DEFAULT_HOST
 from klamm.server.config.properties import escape_for_java
+from klamm.server.security.node_secret import jaas_config
 
 _TOKENS: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler"
 
@@ -33,11 +34,11 @@ def is_klamms(text: str, host: str) -> bool:
         and (protocol != "PLAINTEXT" or not bootstrap.startswith((DEFAULT_HOST, host)))
     ):
         return False
-    files = Files.of(Path()) if "SSL" in protocol else None
     token_url = given.get("sasl.oauthbearer.token.endpoint.url", "")
-    preset = Preset(
-        protocol, mechanism, LOGIN_MODULES.get(mechanism, ""), {}, files, "ssl.keystore.type" in given, {}, token_url
-    )
+    if (mechanism or token_url) and mechanism not in MECHANISMS.values():
+        return False
+    files = Files.of(Path()) if "SSL" in protocol else None
+    preset = Preset(protocol, mechanism, {}, files, "ssl.keystore.type" in given, token_url)
     expected = _java_settings(preset, bootstrap)
     return list(given) == list(expected) and all(given[name].endswith(value) for name, value in expected.items())
 
@@ -61,12 +62,12 @@ def _java_settings(preset: Preset, bootstrap: str) -> dict[str, str]:
             "sasl.mechanism": preset.mechanism,
             "sasl.oauthbearer.token.endpoint.url": preset.token_url,
             "sasl.login.callback.handler.class": _TOKENS,
-            "sasl.jaas.config": f'{preset.login_module} required clientId="{USER}" clientSecret="{USERS[USER]}";',
+            "sasl.jaas.config": jaas_config(preset.mechanism, {"clientId": USER, "clientSecret": USERS[USER]}),
         }
     elif preset.mechanism:
         lines |= {
             "sasl.mechanism": preset.mechanism,
-            "sasl.jaas.config": f'{preset.login_module} required username="{USER}" password="{USERS[USER]}";',
+            "sasl.jaas.config": jaas_config(preset.mechanism, {"username": USER, "password": USERS[USER]}),
         }
     return lines
 

@@ -74,14 +74,23 @@ def format_directories(
     return Formatted(storage, failures)
 
 
-def format_new_node(config: BrokerConfig, disk: Disk) -> None:
+def format_new_node(
+    config: BrokerConfig, disk: Disk, feature_levels: Mapping[str, int] | None = None, initial_voters: str = ""
+) -> None:
     """Format as the first start of a node does, with the SCRAM users of its settings, unless it has data.
 
     Users are only made here, so a restart brings back no deleted user and no old password. Raises as
     `format_directories`.
     """
     if not any(disk.exists(f"{path}/{META_PROPERTIES}") for path in (*config.log_dirs, config.metadata_log_dir)):
-        format_directories(config, disk, cluster_id=config.cluster_id, is_standalone=is_standalone(config))
+        format_directories(
+            config,
+            disk,
+            cluster_id=config.cluster_id,
+            is_standalone=is_standalone(config),
+            initial_voters=parse_initial_controllers(initial_voters) if initial_voters else None,
+            feature_levels=feature_levels,
+        )
 
 
 def parse_initial_controllers(text: str, listener_name: str = CONTROLLER) -> VoterSet:

@@ -1,4 +1,4 @@
-"""`Cluster`: brokers for a test, on a thread of this process, or one as a child process.
+"""`Cluster`: the nodes of a `ClusterSpec` for a test, on a thread of this process or as child processes.
 
 Topics are created and deleted with Kafka's requests, in the same way for both.
 """
@@ -6,53 +6,195 @@ Topics are created and deleted with Kafka's requests, in the same way for both.
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import os
+import re
+import threading
 import time
-from collections.abc import Callable, Mapping
-from functools import partial
+import weakref
+from collections.abc import Callable, Coroutine, Mapping
 from types import MappingProxyType, TracebackType
-from typing import TYPE_CHECKING, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-from klamm.kproto import errors
-from klamm.kproto.errors import KafkaError
-from klamm.testing.runner import ClusterError as ClusterError
-from klamm.testing.runner import Runner
-from klamm.testing.topic_state import known_topics, leads
-from klamm.testing.wire import WireClient
+from klamm.launch.node import NodeInProcess
+from klamm.launch.plan import nodes_in, plan_cluster
+from klamm.launch.ports import Ports
+from klamm.launch.runner import NodeEnded, NodeRunner, Runner, error_text
+from klamm.launch.spec import ClusterSpec, setting_texts
+from klamm.metadata.features import KRAFT_VERSION
+from klamm.server.config.profiles import DEFAULT_HOST, TEST
+from klamm.server.network.event_loop import new_event_loop
+from klamm.system.descriptors import OPEN_MAX, raise_descriptor_limit
 
 if TYPE_CHECKING:
-    from klamm.testing.security import Security
+    from klamm.client.blocking import Client
+
+_T = TypeVar("_T")
+_TIMEOUT_S: Final = 30.0
+_SETTLE_PARTITION_S: Final = 0.05
+"""Added for each partition that a broker has to create, for busy machines."""
+_POLL_S: Final = 0.002
+_QUICK: Final[Mapping[str, str]] = {
+    # Kafka's timeouts of seconds are for networks; these nodes share a machine.
+    "controller.quorum.election.timeout.ms": "60",
+    "controller.quorum.election.backoff.max.ms": "60",
+    "controller.quorum.fetch.timeout.ms": "500",
+    "broker.heartbeat.interval.ms": "100",
+    "broker.session.timeout.ms": "1000",
+    "replica.lag.time.max.ms": "1000",
+}
+"""Defaults for several nodes, so that a stopped node is detected quickly."""
+
+
+class ClusterError(RuntimeError):
+    """The cluster could not be started, or is not running."""
+
+
+class _Background:
+    """Runs a cluster in an event loop on a daemon thread. The methods are for the threads of the test."""
+
+    runner: Runner
+
+    def __init__(self, spec: ClusterSpec, *, as_processes: bool) -> None:
+        """Return when all nodes serve. Raises ClusterError."""
+        self._spec, self._as_processes = spec, as_processes
+        self._loop, self._stopping = new_event_loop(), asyncio.Event()
+        self._is_settled = threading.Event()
+        self._error: BaseException | None = None
+        self._thread = threading.Thread(target=self._run, name="klamm-cluster", daemon=True)
+        self._thread.start()
+        try:
+            if not self._is_settled.wait(_TIMEOUT_S):
+                raise ClusterError(f"the cluster did not start within {_TIMEOUT_S:.0f} s")
+        except BaseException:
+            self.stop()
+            raise
+        if self._error is not None:
+            self._thread.join()
+            raise _not_started("the cluster", self._error) from self._error
+
+    def stop(self) -> None:
+        with contextlib.suppress(RuntimeError):  # the loop has ended with an error
+            self._loop.call_soon_threadsafe(self._stopping.set)
+        self._thread.join()
+        if self._error is not None:
+            raise self._error
+
+    def call(self, work: Coroutine[Any, Any, None]) -> None:
+        asyncio.run_coroutine_threadsafe(work, self._loop).result()
+
+    def _run(self) -> None:
+        try:
+            with asyncio.Runner(loop_factory=lambda: self._loop) as runner, contextlib.ExitStack() as resources:
+                runner.run(self._serve(resources))
+        except BaseException as error:
+            self._error = error
+        finally:
+            self._is_settled.set()
+
+    async def _serve(self, resources: contextlib.ExitStack) -> None:
+        spec, ports = self._spec, Ports(is_holding=True)
+        resources.callback(ports.release)
+        if spec.secure is not None:
+            spec = spec._replace(secure_dir=self._temporary_directory(resources))
+        new_node: Callable[..., NodeRunner] = NodeInProcess
+        if self._as_processes:
+            from klamm.launch.child import NodeProcess
+
+            new_node = NodeProcess
+            if spec.memory:  # a restarted process must find its data
+                spec = spec._replace(memory=False, data_dir=self._temporary_directory(resources))
+        elif not spec.memory:
+            raise_descriptor_limit(OPEN_MAX)
+        # The variables that `klamm start` reads are meant for other brokers.
+        environ = {name: value for name, value in os.environ.items() if not re.match("KAFKA_|CLUSTER_ID$", name)}
+        plan = plan_cluster(spec, environ, ports)
+        runner = self.runner = Runner(plan, map(new_node, plan.nodes))
+        try:
+            if await runner.start_unless(self._stopping):
+                self._is_settled.set()
+                await self._stopping.wait()
+                # Data that is lost anyway needs no new leaders.
+                if not self._spec.memory or len(runner.nodes) == 1:
+                    with contextlib.suppress(TimeoutError):
+                        await asyncio.wait_for(runner.stop(), _TIMEOUT_S)
+        finally:
+            await runner.kill()
+
+    def _temporary_directory(self, resources: contextlib.ExitStack) -> str:
+        import shutil
+        import tempfile
+
+        path = tempfile.mkdtemp(prefix="klamm-")
+        resources.callback(weakref.finalize(self, shutil.rmtree, path, ignore_errors=True))  # or when Python exits
+        return path
 
 
 class ClusterNode:
-    """One node of a running cluster. It keeps its port and its data when it is restarted."""
+    """One node of a running cluster. It keeps its ports and its data when it is restarted."""
 
-    def __init__(self, runner: Runner, node_id: int, bootstrap_servers: str) -> None:
-        self.node_id = node_id
-        self.bootstrap_servers = bootstrap_servers
+    def __init__(self, background: _Background, node: NodeRunner) -> None:
+        self.node_id = node.serving.node_id
+        self.roles = tuple(node.plan.roles)
+        """`broker`, `controller`, or both."""
+        self._background, self._node = background, node
+
+    @property
+    def bootstrap_servers(self) -> str:
         """The address of this node: "host:port"."""
-        self._runner = runner
+        return self._node.serving.address
+
+    @property
+    def urls(self) -> Mapping[str, str]:
+        """The URLs of its HTTP services, by name: "registry", "rest", "metrics", "console"."""
+        return self._node.serving.urls
+
+    @property
+    def pid(self) -> int:
+        """The id of its process."""
+        return self._node.serving.pid
 
     @property
     def is_running(self) -> bool:
-        return self._runner.is_running(self.node_id)
+        return self._node.is_ready
 
-    def _connect(self) -> WireClient:
-        return self._runner.connect(self.node_id) or WireClient(self.bootstrap_servers)
+    def _connect(self) -> Client:
+        """A client with all rights. Raises ClusterError if another cluster has the node's address."""
+        from klamm.client.blocking import Client
+        from klamm.server.security.node_secret import node_login, secret_from
+
+        plan = self._node.plan
+        login = node_login(secret_from(plan.environ)) if plan.address_for_nodes else None
+        with contextlib.ExitStack() as on_error:
+            client = on_error.enter_context(
+                Client([plan.address_for_nodes or self.bootstrap_servers], time, login=login)
+            )
+            if (other := client.metadata().cluster_id) != self._node.serving.cluster_id:
+                raise ClusterError(f"{self.bootstrap_servers} belongs to another cluster, {other}; it was not changed")
+            on_error.pop_all()
+        return client
 
     def start(self) -> None:
         """Start it after `stop` or `kill`, and wait until it serves. Raises ClusterError if it is running."""
         self._check(is_running=False)
-        self._runner.start_node(self.node_id)
+        try:
+            self._background.call(asyncio.wait_for(self._node.start(), _TIMEOUT_S))
+        except Exception as error:
+            self._background.call(self._node.kill())
+            raise _not_started(f"node {self.node_id}", error) from error
 
     def stop(self) -> None:
         """Stop it cleanly, like SIGTERM: others become leaders. Raises ClusterError if it is not running."""
         self._check(is_running=True)
-        self._runner.stop_node(self.node_id)
+        try:
+            self._background.call(asyncio.wait_for(self._node.stop(), _TIMEOUT_S))
+        except TimeoutError:
+            self._background.call(self._node.kill())
 
     def kill(self) -> None:
         """End it at once, like SIGKILL, without notice to others. Raises ClusterError if it is not running."""
         self._check(is_running=True)
-        self._runner.kill_node(self.node_id)
+        self._background.call(self._node.kill())
 
     def restart(self) -> None:
         """`stop` and `start`."""
@@ -65,86 +207,144 @@ class ClusterNode:
             raise ClusterError(f"node {self.node_id} is {state}")
 
 
-_T = TypeVar("_T")
-_SETTLE_TIMEOUT_S: Final = 30.0
-_SETTLE_PARTITION_S: Final = 0.05
-"""Added for each partition that a broker has to create, for busy machines."""
-_POLL_S: Final = 0.002
-
-
 class Cluster:
     """Brokers that are ready when the `with` block begins, and completely removed when it ends.
 
-    `config`: Kafka's settings; they override klamm's test profile. `data_dir`: a directory for the data. By default a
-    cluster in this process keeps everything in memory, and a child process uses a temporary directory. `process=True`
-    runs a child process. `brokers`: the number of nodes, with the ids 1, 2, ...; all are brokers and controllers.
-    `port`: the first node's. `secure`: what clients need, as in `klamm start --secure`, such as "tls,scram"; see
-    `client_config`. Raises ClusterError if a node does not start.
+    The arguments are those of `klamm start`. `config`: Kafka's settings; they override the profile. `brokers`: their
+    number; the ids are 1, 2, ..., and 101, 102, ... for separate `controllers`. `process=True` runs each node as a
+    child process. `data_dir`: a directory for the data; by default it is in memory, and for child processes in a
+    temporary directory. `port`: the first broker's. `secure`: what clients need, such as "tls,scram"; see
+    `client_config`. `registry`, `rest`, `metrics`, `console`, `http`: True for a service on a free port, or its port.
+
+    Raises ValueError for invalid arguments, and ClusterError if a node does not start.
     """
 
     def __init__(
         self,
         *,
-        config: Mapping[str, str] | None = None,
-        data_dir: str | None = None,
+        config: Mapping[str, str | int | bool] | None = None,
+        data_dir: str | os.PathLike[str] | None = None,
         process: bool = False,
         port: int = 0,
         brokers: int = 1,
+        controllers: int = 0,
         secure: str | None = None,
+        profile: str = TEST,
+        registry: int | bool = False,
+        rest: int | bool = False,
+        metrics: int | bool = False,
+        console: int | bool = False,
+        http: int | bool = False,
+        release_version: str | None = None,
+        features: Mapping[str, int] | None = None,
     ) -> None:
-        if process and brokers > 1:
-            raise ValueError("process=True runs one broker only; use `klamm start --brokers` for several processes")
-        if process and secure is not None:
-            raise ValueError("process=True runs an open broker only; use `klamm start --secure` for a process")
-        texts = {name: str(value) for name, value in (config or {}).items()}  # numbers are common
-        self._security = None if secure is None else _security(secure)
-        self._runner = _runner(texts, data_dir, process, port, brokers, self._security)
+        services = {"registry": registry, "rest": rest, "metrics": metrics, "console": console, "http": http}
+        ports: dict[str, Any] = {name: 0 if given is True else given for name, given in services.items()}
+        self._spec = ClusterSpec(
+            brokers=brokers,
+            controllers=controllers,
+            profile=profile,
+            settings=setting_texts(config or {}),
+            data_dir=os.fspath(data_dir) if data_dir else None,
+            memory=not data_dir,
+            port=port,
+            secure=secure,
+            release_version=release_version,
+            features=features or {},
+            **ports,
+        )
+        try:
+            self._spec.check()
+        except ValueError as error:
+            # The names of the arguments, not of the flags.
+            raise ValueError(re.sub(r"--([a-z-]+)", lambda flag: flag[1].replace("-", "_"), str(error))) from None
+        self._as_processes = process
+        self._background: _Background | None = None
         self._nodes: dict[int, ClusterNode] = {}
-        self._cluster_id = ""
+
+    def _completed_spec(self) -> ClusterSpec:
+        spec = self._spec
+        if spec.brokers != 1 or spec.controllers or (spec.data_dir and nodes_in(spec.data_dir)):
+            # Static voters can have other ports at each start, so copies of a directory can run side by side.
+            return spec._replace(settings={**_QUICK, **spec.settings}, features={KRAFT_VERSION: 0, **spec.features})
+        if self._as_processes and spec.data_dir and not spec.port and spec.secure is None:
+            # Port 0 of the listener, as with `klamm start --port 0`, is the port of the last start if that is free.
+            spec = spec._replace(settings={"listeners": f"PLAINTEXT://{DEFAULT_HOST}:0", **spec.settings})
+        return spec._replace(brokers=None)
+
+    def _running(self) -> _Background:
+        if self._background is None:
+            raise ClusterError("the cluster is not running: use it in a `with` block, or call start() first")
+        return self._background
 
     @property
     def nodes(self) -> Mapping[int, ClusterNode]:
         """The nodes by id. Each can be stopped, killed and started."""
-        if not self._nodes:
-            raise ClusterError("the cluster is not running: use it in a `with` block, or call start() first")
+        self._running()
         return MappingProxyType(self._nodes)
+
+    @property
+    def _brokers(self) -> list[ClusterNode]:
+        return [node for node in self.nodes.values() if "broker" in node.roles]
 
     @property
     def bootstrap_servers(self) -> str:
         """For the `bootstrap_servers` of clients: "host:port", separated by commas."""
-        return ",".join(node.bootstrap_servers for node in self.nodes.values())
+        return ",".join(node.bootstrap_servers for node in self._brokers)
+
+    @property
+    def registry_url(self) -> str:
+        """The Schema Registry of the first broker that runs. Like the other URLs, ClusterError without the service."""
+        return self._url("registry")
+
+    @property
+    def rest_url(self) -> str:
+        return self._url("rest")
+
+    @property
+    def metrics_url(self) -> str:
+        return self._url("metrics")
+
+    @property
+    def console_url(self) -> str:
+        return self._url("console")
+
+    def _url(self, service: str) -> str:
+        urls = min(self._brokers, key=lambda node: not node.is_running).urls
+        if service not in urls:
+            raise ClusterError(f"the service {service} is off: use Cluster({service}=True)")
+        return urls[service]
 
     @property
     def client_config(self) -> dict[str, str]:
         """The settings of a client with all rights, by the names of librdkafka: `Producer(cluster.client_config)`."""
-        if self._security is None:
+        if (preset := self._running().runner.preset) is None:
             return {"bootstrap.servers": self.bootstrap_servers}
         from klamm.presets.snippets import librdkafka
 
-        return librdkafka(self._security.preset, self.bootstrap_servers)
+        return librdkafka(preset, self.bootstrap_servers)
 
     @property
     def client_properties(self) -> str:
         """The same as a properties file, for Java clients and Kafka's tools."""
-        if self._security is None:
+        if (preset := self._running().runner.preset) is None:
             return f"bootstrap.servers={self.bootstrap_servers}\n"
         from klamm.presets.snippets import properties
 
-        return properties(self._security.preset, self.bootstrap_servers)
+        return properties(preset, self.bootstrap_servers)
 
     def start(self) -> Self:
-        """Start all nodes and wait until they serve."""
-        self._nodes = {node_id: ClusterNode(self._runner, node_id, at) for node_id, at in self._runner.start().items()}
-        self._cluster_id = self._runner.cluster_id
+        """Start all nodes and wait until they serve. Does nothing if the cluster is running."""
+        if self._background is None:
+            background = self._background = _Background(self._completed_spec(), as_processes=self._as_processes)
+            self._nodes = {node.serving.node_id: ClusterNode(background, node) for node in background.runner.nodes}
         return self
 
     def stop(self) -> None:
         """Stop all nodes. Only a given `data_dir` remains. Can be called again."""
-        if self._nodes:
-            self._nodes = {}
-            self._runner.stop()
-        if self._security is not None:
-            self._security.close()
+        background, self._background = self._background, None
+        if background is not None:
+            background.stop()
 
     def __enter__(self) -> Self:
         return self.start()
@@ -175,98 +375,69 @@ class Cluster:
         The default replication factor is `default.replication.factor`: the number of brokers, at most three. Raises
         KafkaError.
         """
-        from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
+        from klamm.client import offsets, topics
 
-        topic = CreateTopicsRequest.CreatableTopic(
-            name=name,
-            num_partitions=partitions,
-            replication_factor=-1 if replication_factor is None else replication_factor,
-            assignments=[],
-            configs=[
-                CreateTopicsRequest.CreatableTopic.CreatableTopicConfig(name=key, value=value)
-                for key, value in (config or {}).items()
-            ],
-        )
+        def is_applied(client: Client, node_id: int) -> bool:
+            rows = [row for topic in client.run(topics.list_topics()) if topic.name == name for row in topic.partitions]
+            if not rows or any(row.leader_id < 0 for row in rows):
+                return False
+            led = [(name, row.index) for row in rows if row.leader_id == node_id]  # a broker creates them gradually
+            return len(client.run(offsets.list_offsets(led, offsets.EARLIEST, is_partial=True))) == len(led)
+
+        replicas = -1 if replication_factor is None else replication_factor
+        settings = setting_texts(config or {}).items()
         with self._client() as client:
-            (result,) = client.ask(CreateTopicsRequest(topics=[topic]), 7, CreateTopicsResponse).topics
-        if result.error_code:
-            raise KafkaError(result.error_code, result.error_message)
-        self._await_everywhere(lambda topics: topics.get(name) is True)
-        for node in self._nodes.values():
-            self._await(node, partial(leads, node_id=node.node_id, name=name), partitions)
+            client.run(topics.create_topic(name, partitions=partitions, replication_factor=replicas, config=settings))
+        self._await_everywhere(is_applied, partitions)
 
     def topics(self) -> list[str]:
-        """The names of all topics except internal ones."""
+        """The names of all topics except internal ones, also that of the Schema Registry; sorted."""
+        from klamm.client.topics import list_topics
+
         with self._client() as client:
-            return [topic.name or "" for topic in known_topics(client) if not topic.is_internal]
+            names = [topic.name for topic in client.run(list_topics()) if not topic.is_internal]
+        return [name for name in names if name != "_schemas" or "registry" not in self._brokers[0].urls]
 
     def leader(self, topic: str, partition: int = 0) -> int:
         """The node id of a partition's leader, or -1 without one. Raises KafkaError (UNKNOWN_TOPIC_OR_PARTITION)."""
+        from klamm.client.routing import NoSuchPartition
+        from klamm.client.topics import list_topics
+
         with self._client() as client:
-            for known in known_topics(client):
-                for row in known.partitions if known.name == topic else ():
-                    if row.partition_index == partition:
-                        return row.leader_id
-        raise KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION)
+            (described,) = client.run(list_topics([topic]))
+        for row in described.partitions:
+            if row.index == partition:
+                return row.leader_id
+        raise NoSuchPartition(topic, partition)
 
     def reset(self) -> None:
         """Delete all topics and groups, for the next test. Clients can stay connected."""
-        from klamm.kproto.messages.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
+        from klamm.client.topics import delete_topics, list_topics
 
         with self._client() as client:
-            states = [
-                DeleteTopicsRequest.DeleteTopicState(name=topic.name, topic_id=bytes(16))
-                for topic in known_topics(client)
-            ]
-            response = client.ask(DeleteTopicsRequest(topics=states, timeout_ms=30000), 6, DeleteTopicsResponse)
-        for result in response.responses:
-            if result.error_code not in (errors.NONE, errors.UNKNOWN_TOPIC_OR_PARTITION):
-                raise KafkaError(result.error_code, result.error_message)
-        self._await_everywhere(lambda topics: not topics)
+            deleted = client.run(list_topics())
+            client.run(delete_topics([topic.name for topic in deleted], if_exists=True))
+        # By id: clients and services can create a topic of the same name at once.
+        ids = {topic.topic_id for topic in deleted}
+        self._await_everywhere(lambda client, _: ids.isdisjoint(topic.topic_id for topic in client.run(list_topics())))
 
-    def _client(self) -> WireClient:
-        """Connect to a running node. Raises ClusterError if another cluster uses its address."""
-        from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
-
-        for node in self.nodes.values():
+    def _client(self) -> Client:
+        for node in self._brokers:
             if node.is_running:
-                client = node._connect()
-                found = client.ask(MetadataRequest(topics=[]), 12, MetadataResponse).cluster_id
-                if found == self._cluster_id:
-                    return client
-                client.close()
-                raise ClusterError(f"{node.bootstrap_servers} belongs to another cluster, {found}; it was not changed")
-        raise ClusterError("no node of the cluster is running: start one with cluster.nodes[id].start()")
+                return node._connect()
+        raise ClusterError("no broker of the cluster is running: start one with cluster.nodes[id].start()")
 
-    def _await_everywhere(self, condition: Callable[[Mapping[str, bool]], bool]) -> None:
-        """Wait until the condition is true on every running broker. It gets topic -> all partitions have leaders.
-
-        A single broker already knows what it has acknowledged.
-        """
-        if len(self._nodes) == 1:
-            return
-        for node in self._nodes.values():
-            self._await(
-                node,
-                lambda client: condition(
-                    {
-                        topic.name or "": all(row.leader_id >= 0 for row in topic.partitions)
-                        for topic in known_topics(client)
-                    }
-                ),
-            )
-
-    @staticmethod
-    def _await(node: ClusterNode, condition: Callable[[WireClient], bool], partitions: int = 0) -> None:
-        """Wait until the condition is true on a broker, or it is not running."""
-        deadline = time.monotonic() + _SETTLE_TIMEOUT_S + _SETTLE_PARTITION_S * partitions
-        while node.is_running:
-            with node._connect() as client:
-                if condition(client):
-                    return
-            if time.monotonic() > deadline:
-                raise ClusterError(f"node {node.node_id} did not apply the change in time")
-            time.sleep(_POLL_S)
+    def _await_everywhere(self, condition: Callable[[Client, int], bool], partitions: int = 0) -> None:
+        """Wait until `condition(client, node_id)` is true for every running broker."""
+        for node in self._brokers:
+            deadline = time.monotonic() + _TIMEOUT_S + _SETTLE_PARTITION_S * partitions
+            while node.is_running:
+                with node._connect() as client:
+                    if condition(client, node.node_id):
+                        break
+                if time.monotonic() > deadline:
+                    raise ClusterError(f"node {node.node_id} did not apply the change in time")
+                time.sleep(_POLL_S)
 
 
 async def _in_background(function: Callable[[], _T]) -> _T:
@@ -280,23 +451,8 @@ async def _in_background(function: Callable[[], _T]) -> _T:
     return function()
 
 
-def _security(kinds: str) -> Security:
-    from klamm.server.config.values import ConfigError
-    from klamm.testing.security import Security
-
-    try:
-        return Security(kinds)
-    except ConfigError as error:
-        raise ValueError(str(error).replace("--secure", "secure")) from None
-
-
-def _runner(
-    config: dict[str, str], data_dir: str | None, process: bool, port: int, brokers: int, security: Security | None
-) -> Runner:
-    if process:
-        from klamm.testing.child import ChildRunner
-
-        return ChildRunner(config, data_dir, port)
-    from klamm.testing.thread import ThreadRunner
-
-    return ThreadRunner(config, data_dir, port, brokers, security)
+def _not_started(what: str, error: BaseException) -> ClusterError:
+    if isinstance(error, TimeoutError):
+        return ClusterError(f"{what} did not start within {_TIMEOUT_S:.0f} s: most of the controllers must be running")
+    output = f"\n{error.output}" if isinstance(error, NodeEnded) else ""
+    return ClusterError(f"{what} did not start: {error_text(error)}{output}")

@@ -1,47 +1,37 @@
-"""A fake node for tests of the supervisor: `python fake_node.py READY_FILE PIPE [die|never|deaf|once|timed]`.
+"""A fake child for tests of the supervisor. The setting `habit` of its plan is empty, die, never, deaf, once or timed.
 
-It is ready at once, prints the signals that it gets, and ends when the other end of the pipe is closed. `timed` prints
-the times of its end: lines of several nodes are not read in the order in which they were written.
+It is ready at once, prints the commands that it gets, and ends when its pipe is closed. `timed` prints their times,
+too: lines of several nodes are not read in the order in which they were written.
 """
 
-from __future__ import annotations
-
+import json
 import os
-import select
-import signal
 import sys
 import time
 
 
-def main(ready_file: str, pipe: int, habit: str = "") -> int:
-    def stop(number: int, _: object) -> None:
-        print(f"got {signal.Signals(number).name}{f' {time.monotonic()}' if habit == 'timed' else ''}", flush=True)
-        if habit != "deaf":
-            sys.exit(0)
-
-    def leave(number: int, _: object) -> None:
-        if habit == "timed":
-            print(f"left {time.monotonic()}", flush=True)
-        os.remove(ready_file)
-
-    signal.signal(signal.SIGUSR1, leave)
-    signal.signal(signal.SIGTERM, stop)
-    signal.signal(signal.SIGINT, stop)
-    print("begins", flush=True)
-    if habit == "die":
+def main():
+    plan = json.loads(sys.stdin.readline())["plan"]
+    habit, node_id = plan["overrides"]["habit"], plan["node_id"]
+    print("begins", file=sys.stderr, flush=True)
+    marker = f"{plan['cluster_dir']}/{node_id}.once"
+    if habit == "die" or (habit == "once" and os.path.exists(marker)):
         return 3
     if habit == "once":
-        if os.path.exists(f"{ready_file}.once"):
-            return 3
-        open(f"{ready_file}.once", "x", encoding="utf-8").close()
+        open(marker, "x").close()
     if habit != "never":
-        with open(ready_file, "w", encoding="utf-8") as file:
-            file.write("{}")
-    while not select.select([pipe], [], [])[0]:
-        pass
-    os.write(1, b"the supervisor is gone\n")
+        serving = {"node_id": node_id, "pid": os.getpid(), "address": f"h:{node_id}", "roles": plan["roles"]}
+        print(json.dumps({"event": "serving", "serving": {**serving, "cluster_id": "c", "urls": {}}}), flush=True)
+    for line in sys.stdin:
+        command = line.strip()
+        if command == "stop" or habit == "timed":
+            print(f"got {command}{f' {time.monotonic()}' if habit == 'timed' else ''}", file=sys.stderr, flush=True)
+        if command == "leave":
+            print(json.dumps({"event": "left"}), flush=True)
+        elif habit != "deaf":
+            break
     return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1], int(sys.argv[2]), *sys.argv[3:]))
+    sys.exit(main())

@@ -9,9 +9,10 @@ import pytest
 from kafka import KafkaConsumer, KafkaProducer
 
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
-from klamm.launch.directories import is_in_use, locked
+from klamm.launch.directories import is_in_use
+from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
-from tests.cli.test_start_command import run, started
+from tests.cli.test_start_command import run_here, started
 
 
 class Load:
@@ -50,7 +51,7 @@ def test_clients_do_not_notice(tmp_path: Path, brokers: int, controllers: int) -
             wanted = CreateTopicsRequest.CreatableTopic(name="t", num_partitions=3, replication_factor=brokers)
             client.ask(CreateTopicsRequest(topics=[wanted], timeout_ms=10_000), 7, CreateTopicsResponse)
         with Load(bootstrap) as load:
-            done = run("cluster", "restart", "--data-dir", str(tmp_path / "d"), timeout_s=100)
+            done = run_here("cluster", "restart", "--data-dir", str(tmp_path / "d"))
         assert done.returncode == 0, done.stderr
         *restarted, last = done.stdout.splitlines()
         nodes = sorted(row["id"] for row in ready["nodes"])
@@ -64,7 +65,7 @@ def test_clients_do_not_notice(tmp_path: Path, brokers: int, controllers: int) -
         assert process.wait(30) == 0
         said = process.stderr.read().splitlines()
     assert sum("was down for" in line for line in said) == len(nodes)
-    again = run("cluster", "restart", "--data-dir", str(tmp_path / "d"))
+    again = run_here("cluster", "restart", "--data-dir", str(tmp_path / "d"))
     assert (again.returncode, again.stderr) == (
         2,
         f"klamm: no cluster is running in {tmp_path / 'd'}: use the --data-dir of `klamm start --brokers`\n",
@@ -72,9 +73,11 @@ def test_clients_do_not_notice(tmp_path: Path, brokers: int, controllers: int) -
 
 
 def test_one_command_runs_a_cluster(tmp_path: Path) -> None:
-    with locked(str(tmp_path / "d")):
-        second = run("start", "--brokers", "1", "--port", "0", "--data-dir", str(tmp_path / "d"))
+    with Cluster(brokers=2, data_dir=tmp_path / "d"):
+        assert is_in_use(str(tmp_path / "d"))
+        before = (tmp_path / "d/node-1/server.properties").stat()
+        second = run_here("start", "--brokers", "2", "--port", "0", "--data-dir", str(tmp_path / "d"))
         assert (second.returncode, "already running" in second.stderr) == (1, True)
-        assert [path.name for path in (tmp_path / "d").iterdir()] == [".lock"]
+        assert (tmp_path / "d/node-1/server.properties").stat().st_ino == before.st_ino
     assert not is_in_use(str(tmp_path / "d"))
     assert not is_in_use(str(tmp_path / "elsewhere"))

@@ -3,12 +3,9 @@
 import json
 import os
 import ssl
-import urllib.error
 import urllib.parse
-import urllib.request
 from base64 import b64encode
 from contextlib import ExitStack, suppress
-from http.client import HTTPException
 from pathlib import Path
 
 import pytest
@@ -17,7 +14,8 @@ from compat.harness.waiting import wait_until
 from klamm.client.wire_client import WireClient
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
-from tests.cli.test_start_command import run, started
+from tests.cli.test_start_command import run_here, started
+from tests.web import fetch
 
 pytestmark = pytest.mark.skipif(not os.path.exists("/proc/net/tcp"), reason="finds the ports in Linux's /proc")
 
@@ -34,19 +32,6 @@ def listening_ports(pids):
     tables = [Path("/proc/net", name) for name in ("tcp", "tcp6")]
     rows = [line.split() for table in tables if table.exists() for line in table.read_text().splitlines()[1:]]
     return {int(row[1].rpartition(":")[2], 16) for row in rows if row[3] == "0A" and row[9] in sockets}
-
-
-def fetch(url, context, headers=None, body=None):
-    """The status and the body; 0 without a response."""
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
-    try:
-        with opener.open(urllib.request.Request(url, body, headers or {}), timeout=30) as response:
-            return response.status, response.read()
-    except urllib.error.HTTPError as error:
-        with error:
-            return error.code, error.read()
-    except (OSError, HTTPException):
-        return 0, b""
 
 
 def serves_kafka(port, context):
@@ -133,4 +118,4 @@ def test_every_port(tmp_path, kinds, brokers):
 def test_a_protected_cluster_restarts_node_by_node(tmp_path):
     overrides = ["--override", "super.users=User:bob"]
     with started(tmp_path, "--secure", "scram,acl", "--brokers", "1", "--controllers", "1", *overrides):
-        assert run("cluster", "restart", "--data-dir", str(tmp_path / "klamm-data"), timeout_s=100).returncode == 0
+        assert run_here("cluster", "restart", "--data-dir", str(tmp_path / "klamm-data")).returncode == 0

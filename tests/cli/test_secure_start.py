@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import argparse
 import re
 import ssl
-import urllib.request
 from pathlib import Path
 
 import javaproperties
@@ -14,7 +12,7 @@ from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
 from cryptography import x509
 
-from klamm.cli.secure.start import describe
+from klamm.cli.start import describe_clients
 from klamm.client.sasl_login import SaslLogin
 from klamm.client.wire_client import WireClient
 from klamm.kproto.messages.alter_user_scram_credentials import (
@@ -25,12 +23,16 @@ from klamm.kproto.messages.describe_user_scram_credentials import (
     DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse,
 )
+from klamm.launch.spec import ClusterSpec
 from klamm.metadata.scram_keys import salted_password
 from klamm.presets.certificates import Files, certificates
 from klamm.presets.preset import parse_kinds, preset
 from klamm.presets.snippets import snippets
 from klamm.server.config.values import ConfigError
-from tests.cli.test_start_command import run, started
+from klamm.testing import Cluster
+from tests.cli.test_secure_ports import as_admin
+from tests.cli.test_start_command import run_here, started
+from tests.web import fetch
 
 
 def properties(file: Path) -> dict[str, str]:
@@ -40,6 +42,7 @@ def properties(file: Path) -> dict[str, str]:
 @pytest.mark.parametrize("brokers", [[], ["--brokers", "2"]])
 def test_a_client_with_the_printed_settings(tmp_path: Path, brokers: list[str]) -> None:
     options = ["--secure", "tls,scram,acl", "--secure-dir", str(tmp_path / "secure"), "--memory", *brokers]
+    options += ["--registry", "0"]
     with started(tmp_path, *options) as (_, ready):
         written = properties(tmp_path / "secure" / "client.properties")
         assert written["bootstrap.servers"] == ready["bootstrap_servers"]
@@ -58,22 +61,16 @@ def test_a_client_with_the_printed_settings(tmp_path: Path, brokers: list[str]) 
         with pytest.raises(KafkaException) as caught:
             refused.result(20)
         assert caught.value.args[0].code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
+        context, headers = as_admin("tls,scram", tmp_path / "secure")
+        for url in ready["registry"].split(","):
+            assert url.startswith("https://") and fetch(f"{url}/subjects", context, headers) == (200, b"[]")
 
 
 @pytest.mark.parametrize("kinds", ["", "ssl", "plain,scram", "oauth,plain"])
 def test_kinds_that_are_refused(tmp_path: Path, kinds: str) -> None:
-    refused = run("start", "--secure", kinds, "--secure-dir", str(tmp_path), "--memory")
+    refused = run_here("start", "--secure", kinds, "--secure-dir", str(tmp_path), "--memory")
     assert refused.returncode == 1
     assert refused.stderr.startswith("klamm: --secure:")
-
-
-def test_addresses_of_a_protected_cluster(tmp_path: Path) -> None:
-    options = ["--secure", "tls", "--secure-dir", str(tmp_path / "secure"), "--memory", "--brokers", "2", "--http", "0"]
-    with started(tmp_path, *options) as (_, ready):
-        url = ready["registry"].split(",")[1]
-        context = ssl.create_default_context(cafile=str(tmp_path / "secure" / "ca.pem"))
-        with urllib.request.urlopen(f"{url}/subjects", context=context, timeout=20) as response:
-            assert response.read() == b"[]"
 
 
 def test_snippets_name_each_broker(tmp_path: Path) -> None:
@@ -121,11 +118,11 @@ def test_keys_of_the_user_are_not_replaced(
 
 @pytest.mark.parametrize("kinds", ["acl", "tls", "mtls", "plain", "tls,scram", "mtls,oauth"])
 def test_client_properties_are_replaced_unless_they_are_the_users(tmp_path: Path, kinds: str) -> None:
-    args = argparse.Namespace(secure_dir=str(tmp_path), host=None)
+    spec = ClusterSpec(secure_dir=str(tmp_path))
     chosen = preset(kinds.split(","), tmp_path, "127.0.0.1", 0)._replace(token_url="http://a" * ("oauth" in kinds))
     file = tmp_path / "client.properties"
     for port in (1, 2):
-        describe(chosen, f"127.0.0.1:{port}", args)
+        describe_clients(chosen, f"127.0.0.1:{port}", spec)
         assert properties(file)["bootstrap.servers"] == f"127.0.0.1:{port}"
     written = file.read_text()
     own = [
@@ -134,42 +131,40 @@ def test_client_properties_are_replaced_unless_they_are_the_users(tmp_path: Path
     edited = {f"{written}client.id=mine\n", f"# mine\n{written}", re.sub("admin-secret|changeit", "mine", written)}
     for text in (*own, *edited - {written}):
         file.write_text(text)
-        assert "also in" not in describe(chosen, "127.0.0.1:3", args)
+        assert "also in" not in describe_clients(chosen, "127.0.0.1:3", spec)
         assert file.read_text() == text
 
 
 def test_java_finds_the_stores_in_any_folder(tmp_path: Path) -> None:
     folder = tmp_path / "Bücher \\ 𝄞"
-    describe(preset(["tls"], folder, "127.0.0.1", 0), "a:1", argparse.Namespace(secure_dir=str(folder), host=None))
+    describe_clients(preset(["tls"], folder, "127.0.0.1", 0), "a:1", ClusterSpec(secure_dir=str(folder)))
     with open(folder / "client.properties", "rb") as file:
         assert javaproperties.load(file)["ssl.truststore.location"] == str(folder / "truststore.p12")
 
 
-@pytest.mark.parametrize("brokers", [[], ["--brokers", "1"]])
-def test_users_keep_their_passwords(tmp_path: Path, brokers: list[str]) -> None:
+@pytest.mark.parametrize("brokers", [1, 2])
+def test_users_keep_their_passwords(tmp_path: Path, brokers: int) -> None:
     row = AlterUserScramCredentialsRequest.ScramCredentialUpsertion
     own = [
         row(name=name, mechanism=mechanism, iterations=5000, salt=b"salt", salted_password=b"own")
         for name, mechanism in (("alice", 2), ("bob", 1))
     ]
-    with started(tmp_path, *brokers) as (process, ready), WireClient(ready["bootstrap_servers"]) as client:
+    with (
+        Cluster(data_dir=tmp_path, brokers=brokers) as cluster,
+        WireClient(cluster.nodes[1].bootstrap_servers) as client,
+    ):
         client.ask(AlterUserScramCredentialsRequest(upsertions=own), 0, AlterUserScramCredentialsResponse)
-        process.terminate()
-        process.wait()
-    with started(tmp_path, "--secure", "scram", *brokers) as (_, ready):
-        login = {"sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "admin", "sasl.password": "admin-secret"}
-        admin = AdminClient(
-            {"bootstrap.servers": ready["bootstrap_servers"], "security.protocol": "SASL_PLAINTEXT", **login}
-        )
-        users = admin.describe_user_scram_credentials().result(20)
+    with Cluster(data_dir=tmp_path, brokers=brokers, secure="scram") as cluster:
+        users = (admin := AdminClient(cluster.client_config)).describe_user_scram_credentials().result(20)
+        del admin
     iterations = {name: [info.iterations for info in user.scram_credential_infos] for name, user in users.items()}
     assert iterations == {"admin": [4096], "alice": [5000], "bob": [5000]}
 
 
-def change_users(ready, deleted=(), changed=()):
+def change_users(cluster, deleted=(), changed=()):
     """As `admin`. Returns the names of all users."""
     request = AlterUserScramCredentialsRequest
-    with WireClient(ready["bootstrap_servers"]) as client:
+    with WireClient(cluster.nodes[1].bootstrap_servers) as client:
         client.authenticate(SaslLogin("SCRAM-SHA-512", "admin", "own" if not deleted else "admin-secret"))
         salted = salted_password(2, "own", b"salt", 4096)
         changes = request(
@@ -188,17 +183,15 @@ def change_users(ready, deleted=(), changed=()):
 
 @pytest.mark.parametrize(
     ("brokers", "deleted", "is_from_earlier_version"),
-    [([], ["alice", "bob"], False), (["--brokers", "1"], ["alice", "bob"], False), ([], ["bob"], True)],
+    [(1, ["alice", "bob"], False), (2, ["alice", "bob"], False), (1, ["bob"], True)],
 )
 def test_deleted_users_stay_deleted(tmp_path, brokers, deleted, is_from_earlier_version):
-    with started(tmp_path, "--secure", "scram", *brokers) as (process, ready):
-        change_users(ready, deleted, ["admin"])
-        process.terminate()
-        process.wait()
+    with Cluster(data_dir=tmp_path, brokers=brokers, secure="scram") as cluster:
+        change_users(cluster, deleted, ["admin"])
     if is_from_earlier_version:
-        (tmp_path / "klamm-data" / "klamm.users").unlink()
-    with started(tmp_path, "--secure", "scram", *brokers) as (_, ready):
-        assert change_users(ready) == sorted({"admin", "alice", "bob"} - set(deleted))
+        (tmp_path / "klamm.users").unlink()
+    with Cluster(data_dir=tmp_path, brokers=brokers, secure="scram") as cluster:
+        assert change_users(cluster) == sorted({"admin", "alice", "bob"} - set(deleted))
 
 
 def test_each_user_has_a_certificate(tmp_path):
@@ -217,10 +210,10 @@ def test_each_user_has_a_certificate(tmp_path):
 @pytest.mark.parametrize(
     ("kinds", "is_warned"), [("acl", True), ("tls,acl", True), ("mtls,acl", False), ("tls", False)]
 )
-def test_acls_without_users_cause_a_warning(caplog, kinds, is_warned):
-    parse_kinds(kinds)
+def test_acls_without_users_cause_a_warning(caplog, tmp_path, kinds, is_warned):
+    preset(parse_kinds(kinds), tmp_path, "127.0.0.1", 0)
     assert ("acl refuses nothing" in caplog.text) is is_warned
 
 
 def test_a_directory_without_kinds_causes_a_warning():
-    assert "--secure-dir is ignored" in run("start", "--secure-dir", "certs", "--port", "-1").stderr
+    assert "--secure-dir is ignored" in run_here("start", "--secure-dir", "certs", "--port", "-1").stderr

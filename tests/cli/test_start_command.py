@@ -2,23 +2,34 @@
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from compat.harness.waiting import wait_until_ready
+from klamm.cli.main import main
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.metadata.snapshot_file import decode_snapshot
+from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
+from tests.testing.test_combinations import feature_levels
 
 KLAMM = [sys.executable, "-m", "klamm"]
+QUICK = {
+    "KAFKA_CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS": "100",
+    "KAFKA_CONTROLLER_QUORUM_ELECTION_BACKOFF_MAX_MS": "100",
+    "KAFKA_BROKER_HEARTBEAT_INTERVAL_MS": "100",
+}
+"""With Kafka's values, a cluster waits for seconds when it starts and stops."""
 
 
 def clean_environment(**more: str) -> dict[str, str]:
@@ -36,6 +47,21 @@ def run(*arguments: str, timeout_s: float = 30, **environment: str) -> subproces
     )
 
 
+def run_here(*arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
+    """Like `run`, in this process: for commands that do not go on to serve."""
+    out, err = io.StringIO(), io.StringIO()
+    with (
+        patch.dict(os.environ, clean_environment(**environment), clear=True),
+        redirect_stdout(out),
+        redirect_stderr(err),
+    ):
+        try:
+            status = main(arguments)
+        except SystemExit as ended:
+            status = ended.code
+    return subprocess.CompletedProcess(arguments, status, out.getvalue(), err.getvalue())
+
+
 @contextmanager
 def started(directory: Path, *arguments: str, **environment: str) -> Iterator[tuple[subprocess.Popen[str], dict]]:
     ready = directory / "ready.json"
@@ -44,7 +70,7 @@ def started(directory: Path, *arguments: str, **environment: str) -> Iterator[tu
         stderr=subprocess.PIPE,
         text=True,
         cwd=directory,
-        env=clean_environment(**environment),
+        env=clean_environment(**QUICK | environment),
     )
     try:
         yield process, wait_until_ready(process, ready)
@@ -57,11 +83,15 @@ def started(directory: Path, *arguments: str, **environment: str) -> Iterator[tu
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_it_starts_tells_where_and_stops_cleanly(tmp_path: Path, number: int) -> None:
+def test_it_has_its_directory_and_port_alone_and_stops_cleanly(tmp_path: Path, number: int) -> None:
     with started(tmp_path, "--data-dir", "d") as (process, ready):
         row = {"id": 1, "pid": process.pid, "address": ready["bootstrap_servers"], "roles": ["broker", "controller"]}
         assert ready["nodes"] == [row]
         WireClient(ready["bootstrap_servers"]).close()
+        port = ready["bootstrap_servers"].rpartition(":")[2]
+        for words, arguments in (("in use", ["0", "--data-dir", f"{tmp_path}/d"]), (port, [port, "--memory"])):
+            second = run_here("start", "--port", *arguments)
+            assert second.returncode == 1 and words in second.stderr and "Traceback" not in second.stderr
         process.send_signal(number)
         assert process.wait(20) == 0
         said = process.stderr.read()
@@ -94,14 +124,6 @@ def test_topics_outlive_a_kill(tmp_path: Path) -> None:
         cluster_id = line
 
 
-def test_a_directory_is_for_one_node(tmp_path: Path) -> None:
-    with started(tmp_path, "--data-dir", "d"):
-        second = run("start", "--port", "0", "--data-dir", str(tmp_path / "d"))
-        assert second.returncode == 1
-        assert "in use" in second.stderr
-        assert "Traceback" not in second.stderr
-
-
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [
@@ -114,36 +136,34 @@ def test_a_directory_is_for_one_node(tmp_path: Path) -> None:
         (["--brokers", "0"], ["--brokers", "at least one"]),
         (["--brokers", "3", "--override", "node.id=4"], ["node.id", "klamm chooses it"]),
         (["--controllers", "3"], ["--brokers"]),
+        (["--memory", "--data-dir", "d"], ["--memory cannot be combined with --data-dir"]),
+        (["a.properties", "--config", "b.properties"], ["a.properties", "b.properties"]),
+        (["--spec", os.devnull], ["--spec", "line 1"]),
+        (["--brokers", "3", "--feature", "share.version=9"], ["share.version=9"]),
     ],
 )
-def test_what_is_wrong_is_told_by_name(arguments: list[str], words: list[str]) -> None:
-    failed = run("start", *arguments)
+def test_what_is_wrong_is_told_by_name(arguments, words, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    failed = run_here("start", *arguments)
+    assert list(tmp_path.iterdir()) == []
     assert failed.returncode == 1
     assert all(word in failed.stderr for word in words), failed.stderr
     assert "Traceback" not in failed.stderr
     assert len(failed.stderr.splitlines()) == 1
 
 
-def test_a_port_that_is_taken(tmp_path: Path) -> None:
-    with started(tmp_path, "--data-dir", "one") as (_, ready):
-        port = ready["bootstrap_servers"].rpartition(":")[2]
-        failed = run("start", "--port", port, "--data-dir", str(tmp_path / "two"))
-        assert failed.returncode == 1
-        assert port in failed.stderr
-        assert "Traceback" not in failed.stderr
-
-
-def test_settings_come_from_file_environment_and_command_line(tmp_path: Path) -> None:
+def test_the_sources_of_settings_and_the_log_as_json(tmp_path: Path) -> None:
     (tmp_path / "server.properties").write_text("num.partitions=3\nlog.retention.hours=5\n")
     with started(
         tmp_path,
         "--memory",
-        "--config",
         "server.properties",
+        "--log-format",
+        "json",
         "--override",
         "log.retention.hours=7",
         KAFKA_NUM_PARTITIONS="4",
-    ) as (_, ready):
+    ) as (process, ready):
         from klamm.kproto.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
 
         asked = DescribeConfigsRequest.DescribeConfigsResource(
@@ -154,10 +174,6 @@ def test_settings_come_from_file_environment_and_command_line(tmp_path: Path) ->
         found = {entry.name: (entry.value, entry.config_source) for entry in response.results[0].configs}
         assert found == {"num.partitions": ("4", 4), "log.retention.hours": ("7", 4)}
         assert not (tmp_path / "klamm-data").exists()
-
-
-def test_the_log_as_json(tmp_path: Path) -> None:
-    with started(tmp_path, "--memory", "--log-format", "json") as (process, _):
         process.terminate()
         process.wait(20)
         lines = [json.loads(line) for line in process.stderr.read().splitlines()]
@@ -166,23 +182,25 @@ def test_the_log_as_json(tmp_path: Path) -> None:
 
 def test_format(tmp_path: Path) -> None:
     directory, cluster_id = str(tmp_path / "d"), "MkU3OEVBNTcwNTJENDM2Qg"
-    formatted = run("format", "--data-dir", directory, "--cluster-id", cluster_id)
+    formatted = run_here("format", "--data-dir", directory, "--cluster-id", cluster_id)
     assert formatted.returncode == 0, formatted.stderr
     assert f"cluster.id={cluster_id}" in (tmp_path / "d/meta.properties").read_text()
-    again = run("format", "--data-dir", directory)
+    again = run_here("format", "--data-dir", directory)
     assert again.returncode == 1
     assert cluster_id in again.stdout
-    assert run("format", "--data-dir", directory, "--ignore-formatted").returncode == 0
-    with started(tmp_path, "--data-dir", directory):
-        pass
+    assert run_here("format", "--data-dir", directory, "--ignore-formatted").returncode == 0
+    with Cluster(data_dir=directory):
+        assert f"cluster.id={cluster_id}" in (tmp_path / "d/meta.properties").read_text()
     for bad in (["--cluster-id", "x"], ["--feature", "metadata.version"], ["--feature", "nonsense.version=1"]):
-        failed = run("format", "--data-dir", str(tmp_path / "other"), *bad)
+        failed = run_here("format", "--data-dir", str(tmp_path / "other"), *bad)
         assert failed.returncode == 1
         assert "Traceback" not in failed.stderr
 
 
 def test_format_at_an_older_release(tmp_path: Path) -> None:
-    done = run("format", "--data-dir", str(tmp_path / "d"), "--release-version", "4.1", "--feature", "share.version=1")
+    done = run_here(
+        "format", "--data-dir", str(tmp_path / "d"), "--release-version", "4.1", "--feature", "share.version=1"
+    )
     assert done.returncode == 0, done.stderr
     file = tmp_path / "d/bootstrap.checkpoint"
     levels = {r.name: r.feature_level for r in decode_snapshot(file.read_bytes(), "b").records}  # type: ignore[attr-defined]
@@ -198,7 +216,7 @@ def test_format_at_an_older_release(tmp_path: Path) -> None:
         (["--release-version", "5.0"], "unknown metadata.version 5.0"),
         (["--release-version", "4.1", "--feature", "metadata.version=27"], "remove --feature"),
     ):
-        failed = run("format", "--data-dir", str(tmp_path / "e"), *bad)
+        failed = run_here("format", "--data-dir", str(tmp_path / "e"), *bad)
         assert failed.returncode == 1
         assert what in failed.stderr and len(failed.stderr.splitlines()) == 1
 
@@ -208,7 +226,7 @@ def test_format_at_an_older_release(tmp_path: Path) -> None:
     [("--standalone", "broker"), ("--standalone", "controller"), ("--initial-controllers=1@a:1:x", "controller")],
 )
 def test_format_refuses_voters_that_would_not_count(tmp_path: Path, option: str, roles: str) -> None:
-    refused = run(
+    refused = run_here(
         "format", "--data-dir", str(tmp_path), option,
         KAFKA_PROCESS_ROLES=roles, KAFKA_NODE_ID="3" if roles == "broker" else "1",
         KAFKA_LISTENERS="PLAINTEXT://:1" if roles == "broker" else "CONTROLLER://:1",
@@ -222,18 +240,18 @@ def test_format_as_one_of_three_controllers(tmp_path: Path) -> None:
     ids = ("JEXY6aqzQY-32P5TStzaFg", "MvDxzVmcRsaTz33bUuRU6A", "07R5amHmR32VDA6jHkGbTA")
     voters = ",".join(f"{number}@127.0.0.1:909{number}:{ids[number - 1]}" for number in (1, 2, 3))
     arguments = ["format", "--data-dir", str(tmp_path / "d"), "--override", "node.id=2"]
-    stranger = run(*arguments[:-1], "node.id=4", "--initial-controllers", voters)
+    stranger = run_here(*arguments[:-1], "node.id=4", "--initial-controllers", voters)
     assert stranger.returncode == 1
     assert "node 4" in stranger.stderr
-    done = run(*arguments, "--initial-controllers", voters)
+    done = run_here(*arguments, "--initial-controllers", voters)
     assert done.returncode == 0, done.stderr
     assert f"directory.id={ids[1]}" in (tmp_path / "d/meta.properties").read_text()
     assert (tmp_path / "d/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint").exists()
     for wrong in ("1@127.0.0.1:9091", f"{voters},{voters}", "one@h:1:" + ids[0]):
-        failed = run("format", "--data-dir", str(tmp_path / "e"), "--initial-controllers", wrong)
+        failed = run_here("format", "--data-dir", str(tmp_path / "e"), "--initial-controllers", wrong)
         assert failed.returncode == 1
         assert len(failed.stderr.splitlines()) == 1, failed.stderr
-    assert run("format", "--data-dir", str(tmp_path / "f"), "--no-initial-controllers").returncode == 0
+    assert run_here("format", "--data-dir", str(tmp_path / "f"), "--no-initial-controllers").returncode == 0
     (first,) = (tmp_path / "f/__cluster_metadata-0").glob("*.checkpoint")
     assert decode_snapshot(first.read_bytes(), "f").voters is None
 
@@ -251,18 +269,24 @@ def test_a_cluster_of_one_process(tmp_path: Path, number: int) -> None:
     assert said
     assert all(line.startswith("node-1 | ") for line in said)
     assert (tmp_path / "d/node-1/data/.kafka_cleanshutdown").exists()
-    with started(tmp_path, "--data-dir", "d", "--brokers", "1"):
-        pass
-    single = run("start", "--port", "0", "--data-dir", str(tmp_path / "d"))
+    with Cluster(data_dir=tmp_path / "d") as again:
+        assert again.topics() == []
+    single = run_here("start", "--port", "0", "--data-dir", str(tmp_path / "d"))
     assert single.returncode == 1
     assert "node-1" in single.stderr
 
 
-def test_a_cluster_in_memory_leaves_no_file(tmp_path: Path) -> None:
+def test_a_cluster_from_a_spec_in_memory_leaves_no_file(tmp_path: Path) -> None:
     environment = {"TMPDIR": str(tmp_path / "tmp")}
     (tmp_path / "tmp").mkdir()
-    with started(tmp_path, "--memory", "--brokers", "1", **environment) as (process, ready):
-        WireClient(ready["bootstrap_servers"]).close()
+    spec = {"brokers": 5, "memory": True, "registry": 0, "release_version": "4.1", "features": {"share.version": 1}}
+    (tmp_path / "tmp/spec.json").write_text(json.dumps(spec))
+    with started(tmp_path, "--spec", "tmp/spec.json", "--brokers", "1", **environment) as (process, ready):
+        (tmp_path / "tmp/spec.json").unlink()
+        assert len(ready["nodes"]) == 1 and ready["registry"].startswith("http://127.0.0.1:")
+        assert {"metadata.version": 27, "share.version": 1}.items() <= feature_levels(
+            ready["bootstrap_servers"]
+        ).items()
         process.terminate()
         assert process.wait(20) == 0
     assert list((tmp_path / "tmp").iterdir()) == []
@@ -270,11 +294,11 @@ def test_a_cluster_in_memory_leaves_no_file(tmp_path: Path) -> None:
 
 
 def test_version_and_help() -> None:
-    assert run("version").stdout.startswith("klamm ")
-    top = run("--help").stdout
+    assert run_here("version").stdout.startswith("klamm ")
+    top = run_here("--help").stdout
     assert all(command in top for command in ("start", "format", "cluster", "kproto", "version"))
-    assert "--ready-file" in run("start", "--help").stdout
-    assert run("nonsense").returncode == 2
+    assert "--ready-file" in run_here("start", "--help").stdout
+    assert run_here("nonsense").returncode == 2
 
 
 def test_a_cluster_in_an_odd_folder_with_modules_of_the_user_and_secrets_of_a_provider(tmp_path: Path) -> None:

@@ -15,6 +15,7 @@ import pytest
 from compat.harness.waiting import wait_until_ready
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.testing.wire import WireClient
+from tests.cli.test_start_command import run_here
 
 
 def command(base: Path, *more: str) -> list[str]:
@@ -26,7 +27,7 @@ def command(base: Path, *more: str) -> list[str]:
 
 
 def run(base: Path, *more: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(command(base, *more), capture_output=True, text=True, timeout=30, check=False)
+    return run_here(*command(base, *more)[3:])
 
 
 def serve(base: Path) -> tuple[subprocess.Popen[str], str]:

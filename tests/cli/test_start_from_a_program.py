@@ -16,10 +16,12 @@ from typing import Any
 
 import pytest
 
-from compat.harness.waiting import wait_until
+from compat.harness.waiting import wait_until, wait_until_ready
 from klamm.testing.wire import WireClient
+from tests.cli.test_start_command import QUICK, clean_environment
 
 ROOT = Path(__file__).parents[2]
+ENVIRON = clean_environment(**QUICK)
 START = [sys.executable, "-m", "klamm", "start", "--port", "0", "--ready-file", "-", "--stop-on-stdin-close"]
 
 
@@ -41,7 +43,9 @@ class Started:
 def started(*arguments: str, command: list[str] = START) -> Iterator[Started]:
     """Closes the standard input of the process at the end."""
     pipe = subprocess.PIPE
-    with subprocess.Popen([*command, *arguments], stdin=pipe, stdout=pipe, stderr=pipe, text=True, cwd=ROOT) as process:
+    with subprocess.Popen(
+        [*command, *arguments], stdin=pipe, stdout=pipe, stderr=pipe, text=True, cwd=ROOT, env=ENVIRON
+    ) as process:
         try:
             node = Started(process, json.loads(process.stdout.readline()))
             yield node
@@ -69,6 +73,31 @@ def test_it_prints_one_line_and_stops_cleanly_when_its_standard_input_closes(mor
         assert all(is_running(node["pid"]) for node in klamm.ready["nodes"])
     assert klamm.out == ""
     assert not any(is_running(node["pid"]) for node in klamm.ready["nodes"])
+
+
+def test_nodes_end_with_the_command(tmp_path: Path) -> None:
+    with subprocess.Popen(
+        [*START, "--brokers", "1", "--data-dir", tmp_path], stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=ENVIRON
+    ) as command:
+        pid = json.loads(command.stdout.readline())["nodes"][0]["pid"]
+        command.kill()
+    wait_until(lambda: not is_running(pid), "the node has stopped")
+    assert (tmp_path / "node-1/data/.kafka_cleanshutdown").exists()
+
+
+def test_a_node_serves_a_parent_of_version_0_1(tmp_path: Path) -> None:
+    """That parent restarts its nodes with the installed version. They leave at SIGUSR1, and end with a pipe."""
+    reader, writer = os.pipe()
+    ready = tmp_path / "ready.json"
+    command = [*START[:6], "--memory", "--ready-file", ready, "--end-with", str(reader), "--registry", "0"]
+    with subprocess.Popen([*command, "--registry-nodes", "1@127.0.0.1:1"], pass_fds=[reader]) as node:
+        os.close(reader)
+        with open(writer, "wb"):
+            wait_until_ready(node, ready)
+            node.send_signal(signal.SIGUSR1)
+            wait_until(lambda: not ready.exists())
+            assert node.poll() is None
+    assert node.returncode == 0
 
 
 def test_it_stops_cleanly_when_the_program_that_started_it_is_killed(tmp_path: Path) -> None:
@@ -134,8 +163,9 @@ def assert_port_is_kept(directory: list[str], port: int) -> int:
 
 def test_a_restart_keeps_the_port_if_it_is_free(tmp_path: Path) -> None:
     directory = ["--data-dir", str(tmp_path)]
+    (tmp_path / "klamm.port").write_text("99999999\n")
     with started(*directory) as first:
-        pass
+        assert (tmp_path / "klamm.port").read_text() == f"{first.port}\n", "an invalid port is replaced"
     port = assert_port_is_kept(directory, first.port)
     with socket.create_server(("127.0.0.1", port)):
         with started(*directory) as other:
@@ -146,7 +176,7 @@ def test_a_restart_keeps_the_port_if_it_is_free(tmp_path: Path) -> None:
 
 def test_the_port_is_taken_while_the_node_starts(tmp_path: Path) -> None:
     code = (
-        "import klamm.cli.kept_port as k, klamm.cli.main as m; k.is_free = lambda *_: True; raise SystemExit(m.main())"
+        "import klamm.launch.ports as k, klamm.cli.main as m; k.is_free = lambda *_: True; raise SystemExit(m.main())"
     )
     with socket.create_server(("127.0.0.1", 0)) as other:
         taken = other.getsockname()[1]
@@ -154,9 +184,3 @@ def test_the_port_is_taken_while_the_node_starts(tmp_path: Path) -> None:
         with started("--data-dir", str(tmp_path), command=[sys.executable, "-c", code, *START[3:]]) as klamm:
             assert klamm.port != taken
     assert (tmp_path / "klamm.port").read_text() == f"{klamm.port}\n"
-
-
-def test_an_invalid_port_is_replaced(tmp_path: Path) -> None:
-    (tmp_path / "klamm.port").write_text("99999999\n")
-    with started("--data-dir", str(tmp_path)) as klamm:
-        assert (tmp_path / "klamm.port").read_text() == f"{klamm.port}\n"

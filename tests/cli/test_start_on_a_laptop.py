@@ -111,8 +111,8 @@ def test_odd_folders(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
 
 def test_a_cluster_in_an_odd_folder(tmp_path: Path) -> None:
     with Cluster(data_dir=str(tmp_path / "a, b"), brokers=2):
-        assert formatted(tmp_path) == [tmp_path / "a, b" / f"node-{number}" for number in (1, 2)]
-    with pytest.raises(ClusterError, match=r"contains the nodes of a cluster .* --brokers"):
+        assert formatted(tmp_path) == [tmp_path / "a, b" / f"node-{number}/data" for number in (1, 2)]
+    with pytest.raises(ClusterError, match=r"includes node 2: use its --brokers"):
         Cluster(data_dir=str(tmp_path / "a, b")).start()
 
 
@@ -147,17 +147,3 @@ def test_data_in_the_directories_of_a_split_path_is_used(
     (second / "t-1").rename(shop / "klamm-data/t-1")
     with Cluster(data_dir="klamm-data") as cluster:
         assert cluster.topics() == ["t"] and described_log_dirs(cluster.bootstrap_servers) == str(shop / "klamm-data")
-
-
-def test_memory_warns_of_a_data_directory(tmp_path: Path) -> None:
-    command = [sys.executable, "-m", "klamm", "start", "--memory", "--port", "0", "--data-dir", "d"]
-    done = subprocess.run(
-        [*command, "--stop-on-stdin-close"],
-        cwd=tmp_path,
-        input="",
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=True,
-    )
-    assert "--data-dir is ignored with --memory" in done.stderr and not list(tmp_path.iterdir())

@@ -10,39 +10,41 @@ import signal
 import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from compat.harness.waiting import eventually
-from klamm.cli import node_process, rolling_restart
+from klamm.cli import rolling_restart, supervisor
 from klamm.cli.rolling_restart import Health
 from klamm.cli.supervisor import Supervisor
-from klamm.launch.directories import ClusterNode
-from klamm.server.config.local_cluster import LocalNode
+from klamm.launch import child
+from klamm.launch.plan import ClusterPlan, NodePlan
+from klamm.launch.spec import ClusterSpec
 
-FAKE = str(Path(__file__).with_name("fake_node.py"))
+
+@pytest.fixture(autouse=True)
+def fake_nodes(monkeypatch):
+    monkeypatch.setattr(child, "COMMAND", (sys.executable, "-S", str(Path(__file__).with_name("fake_node.py"))))
+    for owner, name in ((supervisor, "check_health"), (supervisor, "sys")):
+        monkeypatch.setattr(owner, name, getattr(owner, name))  # `Cluster` replaces them
 
 
 class Cluster:
-    """A supervisor, its output, and the states that it has reported."""
+    """A supervisor, its output, and the states that it has reported. Without `check_health` it is in memory."""
 
-    def __init__(self, directory: Path, habits: tuple[str, ...], *, apart: bool = False, **more: Any) -> None:
+    def __init__(self, directory, habits, *, apart=False, restart=False, check_health=None, log_format="text"):
         nodes = []
-        for number, _ in enumerate(habits, 1):
-            is_controller = not apart or number > 2
-            (directory / f"node-{number}").mkdir()
-            node = LocalNode(number, "h", 0 if apart and is_controller else number, 9 * is_controller)
-            nodes.append(ClusterNode(node, str(directory / f"node-{number}")))
+        for number, habit in enumerate(habits, 1):
+            roles = (("broker",) if number <= 2 else ("controller",)) if apart else ("broker", "controller")
+            plan = NodePlan("test", "", [], {}, {"habit": habit}, node_id=number, roles=roles)
+            nodes.append(plan._replace(cluster_dir=str(directory)))
         self.output = io.StringIO()
+        supervisor.sys, supervisor.check_health = SimpleNamespace(stderr=self.output), check_health
         self.reported: list[Mapping[str, Any]] = []
-        self.supervisor = Supervisor(
-            nodes,
-            lambda one, ready, pipe: [sys.executable, FAKE, ready, str(pipe), habits[one.node.node_id - 1]],
-            on_change=self.reported.append,
-            output=self.output,
-            **more,
-        )
+        plan = ClusterPlan(ClusterSpec(len(habits), restart=restart, memory=check_health is None), nodes)
+        self.supervisor = Supervisor(plan, lambda ready, _: self.reported.append(ready), log_format)
         self.running = asyncio.ensure_future(self.supervisor.run())
 
     async def until(self, condition: Callable[[], object]) -> None:
@@ -53,9 +55,7 @@ class Cluster:
         await eventually(holds, lambda: self.lines)
 
     def pid(self, number: int) -> int:
-        process = self.supervisor.nodes[number - 1].process
-        assert process is not None
-        return process.pid
+        return self.supervisor.runner.nodes[number - 1].serving.pid
 
     @property
     def lines(self) -> list[str]:
@@ -72,9 +72,7 @@ async def test_nodes_start_and_stop_together(tmp_path: Path) -> None:
     ]
     os.kill(os.getpid(), signal.SIGTERM)
     assert await cluster.running == 0
-    assert sorted(cluster.lines) == sorted(
-        f"node-{n} | {said}" for n in (1, 2, 3) for said in ("begins", "got SIGTERM")
-    )
+    assert sorted(cluster.lines) == sorted(f"node-{n} | {said}" for n in (1, 2, 3) for said in ("begins", "got stop"))
 
 
 async def test_a_dead_node_stays_dead(tmp_path: Path) -> None:
@@ -90,7 +88,7 @@ async def test_a_dead_node_stays_dead(tmp_path: Path) -> None:
 
 
 async def test_a_dead_node_is_started_again_if_that_is_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(node_process, "RESTART_DELAY_S", 0.01)
+    monkeypatch.setattr(supervisor, "RESTART_DELAY_S", 0.01)
     cluster = Cluster(tmp_path, ("", ""), restart=True)
     await cluster.until(lambda: cluster.reported)
     for death in (1, 2):
@@ -99,7 +97,7 @@ async def test_a_dead_node_is_started_again_if_that_is_asked(tmp_path: Path, mon
         await cluster.until(lambda death=death: len(cluster.reported) == 1 + 2 * death)
         assert [row["pid"] for row in cluster.reported[-1]["nodes"]] == [cluster.pid(1), cluster.pid(2)]
         assert cluster.pid(2) != pid
-        assert cluster.supervisor.nodes[1].restart_delay_s == 0.01 * 2**death, "it never lived long"
+        assert f"klamm: node-2 ended with SIGKILL; restarting in {0.01 * 2**death:g} s" in cluster.lines
     cluster.supervisor.stop()
     assert await cluster.running == 0
 
@@ -111,11 +109,19 @@ async def test_a_node_that_cannot_start_ends_all(tmp_path: Path) -> None:
     assert "klamm: node-2 ended with status 3 before it was ready" in cluster.lines
 
 
+async def test_a_node_that_dies_while_another_starts_ends_all(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path, ("", "never"))
+    await cluster.until(lambda: cluster.supervisor.runner.nodes[0].is_ready)
+    os.kill(cluster.pid(1), signal.SIGKILL)
+    assert await cluster.running == 1
+    assert "klamm: node-1 ended with SIGKILL" in cluster.lines
+
+
 async def test_the_second_interrupt_kills(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, ("deaf", ""))
     await cluster.until(lambda: cluster.reported)
     os.kill(os.getpid(), signal.SIGINT)
-    await cluster.until(lambda: {"node-1 | got SIGTERM", "node-2 | got SIGTERM"} <= set(cluster.lines))
+    await cluster.until(lambda: {"node-1 | got stop", "node-2 | got stop"} <= set(cluster.lines))
     os.kill(os.getpid(), signal.SIGINT)
     assert await cluster.running == 1
     assert "klamm: node-1 ended with SIGKILL" in cluster.lines
@@ -136,7 +142,7 @@ async def test_controllers_stop_after_the_brokers(tmp_path: Path) -> None:
     assert cluster.reported[0]["bootstrap_servers"] == "h:1,h:2"
     cluster.supervisor.stop()
     assert await cluster.running == 0
-    assert cluster.lines[-1] == "node-3 | got SIGTERM"
+    assert cluster.lines[-1] == "node-3 | got stop"
 
 
 async def test_all_brokers_leave_before_the_first_controller_stops(tmp_path: Path) -> None:
@@ -146,7 +152,7 @@ async def test_all_brokers_leave_before_the_first_controller_stops(tmp_path: Pat
     assert await cluster.running == 0
     left, stopped = (
         [float(line.rpartition(" ")[2]) for line in cluster.lines if f"| {said} " in line]
-        for said in ("left", "got SIGTERM")
+        for said in ("got leave", "got stop")
     )
     assert len(left) == len(stopped) == 3
     assert max(left) < min(stopped)
@@ -168,7 +174,7 @@ class HealthChecks:
         self.problems = problems
         self.count = 0
 
-    async def __call__(self) -> Health:
+    async def __call__(self, *_) -> Health:
         self.count += 1
         for words, left in self.problems.items():
             if left:
@@ -178,7 +184,7 @@ class HealthChecks:
 
 
 def pids(cluster: Cluster) -> list[int]:
-    return [cluster.pid(node.node_id) for node in cluster.supervisor.nodes]
+    return [node.serving.pid for node in cluster.supervisor.runner.nodes]
 
 
 def restarts(cluster: Cluster) -> list[tuple[int | None, list[int]]]:
@@ -209,13 +215,13 @@ async def test_a_rolling_restart(tmp_path: Path, restart: bool) -> None:
     assert await cluster.running == 0
 
 
-SAID = {"begins": 2, "got SIGTERM": 1}
+SAID = {"begins": 2, "got stop": 1}
 
 
 async def test_controllers_are_restarted_after_the_brokers(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, ("", "", "", ""), apart=True, check_health=HealthChecks(3))
     await cluster.until(lambda: cluster.reported)
-    os.kill(os.getpid(), signal.SIGUSR1)
+    cluster.supervisor.on_command(b"restart")
     await cluster.until(lambda: cluster.reported[-1]["restart"]["number"] == 1)
     assert [node for node, _ in restarts(cluster)] == [1, 2, 4, 3, None]
     cluster.supervisor.stop()
@@ -276,7 +282,7 @@ async def test_a_stop_ends_a_rolling_restart(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, ("", "deaf"), check_health=HealthChecks(1))
     await cluster.until(lambda: cluster.reported)
     os.kill(os.getpid(), signal.SIGUSR1)
-    await cluster.until(lambda: "node-2 | got SIGTERM" in cluster.lines)
+    await cluster.until(lambda: "node-2 | got stop" in cluster.lines)
     cluster.supervisor.stop()
     os.kill(cluster.pid(2), signal.SIGKILL)
     assert await cluster.running == 1
@@ -294,37 +300,8 @@ async def test_nodes_in_memory_are_not_restarted(tmp_path: Path) -> None:
 
 
 async def test_lines_as_json(tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path, ("die",), is_json=True)
+    cluster = Cluster(tmp_path, ("die",), log_format="json")
     assert await cluster.running == 1
     rows = [json.loads(line) for line in cluster.lines]
     assert rows[0] == {"node": "node-1", "message": "begins"}
     assert all(set(row) == {"node", "message"} for row in rows)
-
-
-async def test_nodes_end_with_the_supervisor(tmp_path: Path) -> None:
-    """If the supervisor is killed, its nodes stop."""
-    program = (
-        "import asyncio, sys; sys.path[:0] = sys.argv[2:]; from pathlib import Path; import test_supervisor as t\n"
-        "async def main():\n"
-        "    c = t.Cluster(Path(sys.argv[1]), ('', ''))\n"
-        "    await c.until(lambda: c.reported)\n"
-        "    print(c.pid(1), c.pid(2), flush=True)\n"
-        "    await c.running\n"
-        "asyncio.run(main())"
-    )
-    process = await asyncio.create_subprocess_exec(
-        sys.executable, "-c", program, str(tmp_path), str(Path(__file__).parent), stdout=asyncio.subprocess.PIPE
-    )
-    assert process.stdout is not None
-    pids = [int(word) for word in (await process.stdout.readline()).split()]
-    process.kill()
-    await process.wait()
-    await eventually(lambda: not any(map(is_alive, pids)))
-
-
-def is_alive(pid: int) -> bool:
-    try:
-        with open(f"/proc/{pid}/stat", encoding="utf-8") as file:
-            return file.read().rpartition(")")[2].split()[0] != "Z"
-    except FileNotFoundError:
-        return False

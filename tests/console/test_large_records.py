@@ -15,7 +15,7 @@ from tests.served_node import served_node
 @pytest.mark.soak
 async def test_lists_of_large_records() -> None:
     value = json.dumps([{"name": f"name {i}", "number": i} for i in range(8000)]).encode()
-    async with served_node("--rest", "0", "--console", "0") as served:
+    async with served_node("rest", "console") as served:
         await served.create("large")
         for _ in range(2):
             await served.produce("large", *[value] * 50, compression=4)
@@ -33,7 +33,7 @@ async def test_lists_of_large_records() -> None:
 async def test_a_large_value_with_a_schema() -> None:
     schema = '{"type": "array", "items": "int"}'
     data = write_avro(parse_avro(schema), list(range(200_000)))
-    async with served_node("--registry", "0", "--console", "0") as served:
+    async with served_node("registry", "console") as served:
         response = await served.http("POST", "/subjects/s/versions", {"schema": schema}, service="registry")
         await served.create("avro")
         await served.produce("avro", b"\0" + json.loads(response.body)["id"].to_bytes(4, "big") + data)

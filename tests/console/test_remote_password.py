@@ -31,7 +31,7 @@ def test_who_is_served(peer: str, credentials: str, status: int) -> None:
 async def test_the_password_is_printed_and_not_logged(
     capsys: pytest.CaptureFixture[str], caplog: pytest.LogCaptureFixture
 ) -> None:
-    async with served_node("--console", "0", "--console-remote") as node:
+    async with served_node("console", "console_remote") as node:
         assert (await node.http("GET", "/console/", service="console")).status == 200
     printed = capsys.readouterr().err
     assert "user admin, password " in printed

@@ -39,7 +39,7 @@ Samples = dict[str, dict[frozenset[tuple[str, str]], float]]
 
 @pytest_asyncio.fixture
 async def served() -> AsyncIterator[ServedNode]:
-    async with served_node("--http", "0") as node:
+    async with served_node("http") as node:
         yield node
 
 
@@ -243,7 +243,7 @@ async def test_other_requests(served: ServedNode, method: str, path: str, status
 
 @pytest.mark.soak
 async def test_many_partitions_do_not_hold_the_event_loop(loop_watchdog: type[LoopWatchdog]) -> None:
-    async with served_node("--metrics", "0") as served:
+    async with served_node("metrics") as served:
         await served.create("wide", 2100)
         port = int(served.addresses["metrics"].split(":")[2].partition("/")[0])
         with loop_watchdog(limit_ms=50):

@@ -94,7 +94,7 @@ def test_it_is_off_by_default(tmp_path: Path) -> None:
     with started(tmp_path) as ready:
         assert "registry" not in ready
     code = (
-        "import sys, klamm.cli.start, klamm.launch.services, klamm.server.node\n"
+        "import sys, klamm.cli.start, klamm.server.node\n"
         "services = ('h11', 'klamm.http', 'klamm.registry', 'klamm.rest', 'klamm.metrics', 'klamm.console')\n"
         "print([name for name in sys.modules if name.startswith(services)])"
     )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
@@ -15,12 +14,9 @@ from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConf
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
-from klamm.launch.services import OptionalServices, add_service_arguments
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.image.image import TOPIC_RESOURCE
-from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.node import Node
-from tests.served_node import ServedNode
+from tests.served_node import ServedNode, served_node
 
 TOPIC = "_schemas"
 YEAR_MS = 365 * 86_400_000
@@ -28,20 +24,8 @@ YEAR_MS = 365 * 86_400_000
 
 @asynccontextmanager
 async def running(disk: MemoryDisk, *, has_registry: bool) -> AsyncIterator[ServedNode]:
-    parser = argparse.ArgumentParser()
-    add_service_arguments(parser)
-    config = BrokerConfig.load(
-        profile="test", overrides={"listeners": "PLAINTEXT://127.0.0.1:0", "num.partitions": "3"}
-    )
-    services = OptionalServices(parser.parse_args(["--registry", "0"] if has_registry else []), config)
-    node = Node(config, disk=disk, optional_services=services.new)
-    await node.start()
-    served = ServedNode(node, services.addresses())
-    try:
+    async with served_node("registry" if has_registry else "metrics", disk=disk, **{"num.partitions": "3"}) as served:
         yield served
-    finally:
-        served.close()
-        await node.stop()
 
 
 async def create(disk: MemoryDisk, configs: dict[str, str], partitions: int = 1) -> None:

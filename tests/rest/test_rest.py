@@ -40,7 +40,7 @@ BINARY = {"content-type": "application/vnd.kafka.binary.v2+json"}
 
 @pytest_asyncio.fixture
 async def served(request: pytest.FixtureRequest) -> AsyncIterator[ServedNode]:
-    async with served_node("--rest", "0", *getattr(request, "param", ())) as node:
+    async with served_node("rest", *getattr(request, "param", ())) as node:
         await node.create("orders", 2)
         yield node
 
@@ -124,7 +124,7 @@ class TestVersion2:
         assert (status, result["offsets"][0]["error"]) == (200, None)
 
     async def test_no_topic_is_created_if_the_broker_does_not_allow_it(self) -> None:
-        async with served_node("--rest", "0", **{"auto.create.topics.enable": "false"}) as served:
+        async with served_node("rest", **{"auto.create.topics.enable": "false"}) as served:
             status, result = await call(served, "POST", "/topics/new", {"records": [{"value": 1}]}, JSON)
             assert (status, result) == (404, {"error_code": 40401, "message": "Topic not found."})
 
@@ -311,7 +311,7 @@ PROTOBUF = 'syntax = "proto3"; message M { int64 n = 1; }'
 class TestSchemas:
     @pytest_asyncio.fixture
     async def served(self) -> AsyncIterator[ServedNode]:
-        async with served_node("--http", "0") as node:
+        async with served_node("http") as node:
             await node.create("orders")
             yield node
 
@@ -372,7 +372,7 @@ async def test_the_right_to_write_neither_creates_topics_nor_registers_schemas()
     admin = {"authorization": f"Basic {base64.b64encode(b'admin:secret').decode()}"}
     avro = {"content-type": "application/vnd.kafka.avro.v2+json"}
     body = {"value_schema": '"long"', "records": [{"value": 1}]}
-    async with served_node("--rest", "0", "--registry", "0", **SASL, **rules) as served:
+    async with served_node("rest", "registry", **SASL, **rules) as served:
         rule = CreateAclsRequest.AclCreation(
             resource_type=2, resource_name="*", principal="User:alice", host="*", operation=4, permission_type=3
         )
@@ -398,7 +398,7 @@ async def test_links_with_tls(tmp_path: Path) -> None:
         "ssl.keystore.type": "PEM",
         "ssl.keystore.location": str(files.server),
     }
-    async with served_node("--rest", "0", **settings) as served:
+    async with served_node("rest", **settings) as served:
         address = served.addresses["rest"]
         clock = SystemClock(asyncio.get_running_loop())
         client = HttpClient(TlsClientNetwork(trusting(files.authority)), clock, 10_000)
@@ -436,7 +436,7 @@ class TestReading:
         rows = [read_json(line) for line in response.body.splitlines()]
         assert [row["value"] for row in rows] == ["NaN", '{"a":-Infinity}', "Infinity", ["Infinity"]]
 
-    @pytest.mark.parametrize("served", [("--console", "0")], indirect=True)
+    @pytest.mark.parametrize("served", [("console",)], indirect=True)
     async def test_only_committed_records(self, served: ServedNode) -> None:
         async def append(sequence: int, value: bytes) -> None:
             batch = build_batch(

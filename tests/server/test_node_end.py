@@ -16,7 +16,7 @@ from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
-from klamm.launch.directories import free_ports
+from klamm.launch.ports import free_ports
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata import features
 from klamm.metadata.image.cluster import VersionRange

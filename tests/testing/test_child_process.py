@@ -62,6 +62,6 @@ def test_a_killed_test_leaves_no_broker(tmp_path: Path) -> None:
 @pytest.mark.skipif(not Path("/proc/self").exists(), reason="reads Linux's /proc")
 def test_passwords_are_not_in_the_command_line():
     with Cluster(process=True, config={"delegation.token.secret.key": "a-word", "num.partitions": "3"}) as cluster:
-        assert b"a-word" not in Path(f"/proc/{cluster._runner.pid}/cmdline").read_bytes()
+        assert b"a-word" not in Path(f"/proc/{cluster.nodes[1].pid}/cmdline").read_bytes()
         cluster.create_topic("t", -1)
         assert cluster.leader("t", 2) == 1

@@ -19,7 +19,7 @@ def round_trip(servers: str, topic: str) -> None:
     producer = KafkaProducer(bootstrap_servers=servers)
     producer.send(topic, b"value", key=b"key").get(timeout=10)
     producer.close()
-    consumer = KafkaConsumer(topic, bootstrap_servers=servers, auto_offset_reset="earliest")
+    consumer = KafkaConsumer(topic, bootstrap_servers=servers, auto_offset_reset="earliest", fetch_max_wait_ms=10)
     record = next(consumer)
     consumer.close()
     assert (record.key, record.value, record.offset) == (b"key", b"value", 0)
@@ -63,7 +63,11 @@ def test_reset_empties_it() -> None:
         cluster.create_topic("t")
         round_trip(cluster.bootstrap_servers, "t")
         consumer = KafkaConsumer(
-            "t", bootstrap_servers=cluster.bootstrap_servers, group_id="g", auto_offset_reset="earliest"
+            "t",
+            bootstrap_servers=cluster.bootstrap_servers,
+            group_id="g",
+            auto_offset_reset="earliest",
+            fetch_max_wait_ms=10,
         )
         next(consumer)
         consumer.close()
@@ -117,7 +121,9 @@ def test_a_data_dir_is_kept(tmp_path: Path, process: bool) -> None:
     assert (tmp_path / "meta.properties").exists()
     with Cluster(data_dir=str(tmp_path), process=process) as cluster:
         assert cluster.topics() == ["kept"]
-        consumer = KafkaConsumer("kept", bootstrap_servers=cluster.bootstrap_servers, auto_offset_reset="earliest")
+        consumer = KafkaConsumer(
+            "kept", bootstrap_servers=cluster.bootstrap_servers, auto_offset_reset="earliest", fetch_max_wait_ms=10
+        )
         assert next(consumer).value == b"value"
         consumer.close()
 

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import gc
 import ssl
 import tempfile
 import time
 from pathlib import Path
 
 import pytest
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient
+from confluent_kafka import Consumer, Producer, TopicPartition
 
+from klamm.kproto.errors import ProtocolError
 from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.messages.produce import ProduceRequest
@@ -30,14 +29,15 @@ def test_clients_need_what_the_cluster_asks_for(secure: str, brokers: int) -> No
         producer = Producer(cluster.client_config)
         producer.produce("t", b"value")
         assert producer.flush(20) == 0
-        consumer = Consumer({**cluster.client_config, "group.id": "g", "auto.offset.reset": "earliest"})
+        consumer = Consumer(
+            {**cluster.client_config, "group.id": "g", "auto.offset.reset": "earliest", "fetch.wait.max.ms": 10}
+        )
         consumer.subscribe(["t"])
         message = consumer.poll(20)
         assert message is not None and message.value() == b"value"
         consumer.close()
-        without = {"bootstrap.servers": cluster.bootstrap_servers, "log_level": 0}
-        with pytest.raises(KafkaException):
-            AdminClient(without).list_topics(timeout=1)
+        with pytest.raises((OSError, ProtocolError)), WireClient(cluster.nodes[1].bootstrap_servers) as stranger:
+            stranger.ask(MetadataRequest(topics=[]), 12, MetadataResponse)
         cluster.reset()
         assert cluster.topics() == []
 
@@ -51,18 +51,14 @@ def test_an_open_cluster_has_the_same_properties() -> None:
 def test_what_is_refused() -> None:
     with pytest.raises(ValueError, match="secure: 'kerberos'"):
         Cluster(secure="kerberos")
-    with pytest.raises(ValueError, match="--secure"):
-        Cluster(secure="tls", process=True)
 
 
 def test_a_cluster_that_does_not_start_leaves_no_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    cluster = Cluster(secure="tls", config={"unknown": "1"})
-    assert list(tmp_path.iterdir())
+    with Cluster(secure="tls"):
+        assert list(tmp_path.iterdir())
     with pytest.raises(ClusterError):
-        cluster.start()
-    del cluster
-    gc.collect()
+        Cluster(secure="tls", config={"unknown": "1"}).start()
     assert not list(tmp_path.iterdir())
 
 

@@ -27,7 +27,9 @@ def isr(cluster: Cluster, topic: str) -> list[int]:
 
 
 def values(cluster: Cluster, topic: str, count: int) -> list[bytes]:
-    consumer = KafkaConsumer(topic, bootstrap_servers=cluster.bootstrap_servers, auto_offset_reset="earliest")
+    consumer = KafkaConsumer(
+        topic, bootstrap_servers=cluster.bootstrap_servers, auto_offset_reset="earliest", fetch_max_wait_ms=10
+    )
     found = [next(consumer).value for _ in range(count)]
     consumer.close()
     return found
@@ -99,7 +101,11 @@ def test_a_consumer_group_goes_on_after_each_node_has_restarted() -> None:
         cluster.create_topic("t")
         producer = KafkaProducer(bootstrap_servers=cluster.bootstrap_servers, acks="all", retries=100)
         consumer = KafkaConsumer(
-            "t", bootstrap_servers=cluster.bootstrap_servers, group_id="g", auto_offset_reset="earliest"
+            "t",
+            bootstrap_servers=cluster.bootstrap_servers,
+            group_id="g",
+            auto_offset_reset="earliest",
+            fetch_max_wait_ms=10,
         )
         for node in cluster.nodes.values():
             producer.send("t", b"before %d" % node.node_id).get(timeout=30)
@@ -142,7 +148,7 @@ def test_a_data_dir_is_kept(tmp_path: Path) -> None:
                 producer.send("kept", b"value").get(timeout=10)
                 producer.close()
             assert values(cluster, "kept", 1) == [b"value"]
-    assert sorted(path.name for path in tmp_path.iterdir()) == ["node-1", "node-2", "node-3"]
+    assert sorted(path.name for path in tmp_path.glob("node-*")) == ["node-1", "node-2", "node-3"]
 
 
 def test_a_topic_cannot_have_more_replicas_than_there_are_brokers() -> None:
@@ -154,8 +160,6 @@ def test_a_topic_cannot_have_more_replicas_than_there_are_brokers() -> None:
 def test_settings_that_make_the_cluster_are_not_the_users() -> None:
     with pytest.raises(ClusterError, match=r"node\.id"):
         Cluster(brokers=3, config={"node.id": "7"}).start()
-    with pytest.raises(ValueError, match="runs one broker only"):
-        Cluster(brokers=3, process=True)
 
 
 @pytest.mark.parametrize("process", [False, True])

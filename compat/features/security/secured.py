@@ -92,7 +92,7 @@ def secured(
     target.start()
     try:
         with WireClient(target.bootstrap) as client:
-            if chosen.scram_users:
+            if chosen.has_scram_users:
                 client.ask(scram_credentials(SystemEntropy()), 0, AlterUserScramCredentialsResponse)
             topic = CreateTopicsRequest.CreatableTopic
             rows = [

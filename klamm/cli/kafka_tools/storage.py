@@ -30,9 +30,14 @@ def _parser(name: str) -> argparse.ArgumentParser:
     commands = parser.add_subparsers(dest="command", metavar="{info,format,random-uuid}", required=True)
     commands.add_parser("random-uuid", help="print a random id")
     info = commands.add_parser("info", help="show the log directories of a node")
-    info.add_argument("--config", "-c", metavar="FILE", required=True, help="the settings file of the node")
+    info.set_defaults(feature=[])
+    info.add_argument(
+        "--config", "-c", dest="config_file", metavar="FILE", required=True, help="the settings file of the node"
+    )
     form = commands.add_parser("format", help="format the log directories of a node")
-    form.add_argument("--config", "-c", metavar="FILE", required=True, help="the settings file of the node")
+    form.add_argument(
+        "--config", "-c", dest="config_file", metavar="FILE", required=True, help="the settings file of the node"
+    )
     form.add_argument("--cluster-id", "-t", metavar="ID", required=True, help="the id of the cluster")
     form.add_argument("--ignore-formatted", "-g", action="store_true", help="succeed if they are already formatted")
     form.add_argument("--release-version", "-r", metavar="RELEASE", help="initial feature levels, as in this release")
@@ -57,29 +62,23 @@ def run(name: str, arguments: Sequence[str]) -> int:
 
         print(uuid_text(SystemEntropy().uuid()))
         return 0
-    from klamm.log.dirs.meta_properties import InvalidMetaProperties
-    from klamm.log.disk.log_dir import LogDirError
-    from klamm.metadata.storage_format import StorageError
-    from klamm.server.config.values import ConfigError
+    from klamm.launch.runner import START_ERRORS, error_text
 
-    args.override, args.data_dir, args.profile = [], None, "kafka"
+    args.override, args.profile = [], "kafka"
     try:
         return _info(args) if args.command == "info" else _format(args)
-    except (ConfigError, LogDirError, StorageError, InvalidMetaProperties, ValueError) as error:
-        print(error, file=sys.stderr)
-    except OSError as error:
-        print(f"{error.strerror or error}{f': {error.filename}' if error.filename else ''}", file=sys.stderr)
-    return 1
+    except START_ERRORS as error:
+        print(error_text(error), file=sys.stderr)
+        return 1
 
 
 def _format(args: argparse.Namespace) -> int:
-    from klamm.cli.format import format_node
-    from klamm.cli.start import load_config
+    from klamm.cli.format import format_node, load_config
     from klamm.metadata.features import METADATA_VERSION, METADATA_VERSION_LATEST, level_name, metadata_version_of
     from klamm.metadata.scram_arguments import parse_credential
     from klamm.runtime.entropy import SystemEntropy
 
-    config = load_config(args, os.environ)
+    config = load_config(args)
     if config.quorum_voters and (args.standalone or args.initial_controllers):
         raise ValueError(
             "You cannot specify controller.quorum.voters and format the node with --initial-controllers or "
@@ -119,10 +118,10 @@ def _format(args: argparse.Namespace) -> int:
 
 
 def _info(args: argparse.Namespace) -> int:
-    from klamm.cli.start import load_config
+    from klamm.cli.format import load_config
     from klamm.kproto.uuids import uuid_text
 
-    found = _formatted(load_config(args, os.environ))
+    found = _formatted(load_config(args))
     print(f"Found log director{'y' if len(found) == 1 else 'ies'}:", *found, sep="\n  ", end="\n\n")
     properties = next((one for one in found.values() if one is not None), None)
     if properties is None:

@@ -5,7 +5,6 @@ klamm needs no ZooKeeper, but start scripts from before KRaft start one and wait
 
 from __future__ import annotations
 
-import signal
 import socket
 import sys
 import threading
@@ -18,6 +17,7 @@ DEFAULT_PORT: Final = 2181
 def run(name: str, arguments: Sequence[str]) -> int:
     from klamm.launch.settings_sources import read_properties
     from klamm.server.config.values import ConfigError
+    from klamm.system.processes import interrupt_on_stop
 
     if len(arguments) != 1 or arguments[0].startswith("-"):
         print(f"USAGE: {name} zookeeper.properties", file=sys.stderr)
@@ -31,7 +31,7 @@ def run(name: str, arguments: Sequence[str]) -> int:
     except (ConfigError, ValueError, OSError) as error:
         print(f"{name}: {error}", file=sys.stderr)
         return 1
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    interrupt_on_stop()
     with listener:
         print(f"{name}: klamm needs no ZooKeeper; only port {listener.getsockname()[1]} is open", flush=True)
         try:

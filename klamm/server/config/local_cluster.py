@@ -18,8 +18,7 @@ CONTROLLER_ID_FIRST: Final = 101
 CLIENTS: Final = "PLAINTEXT"
 REPLICAS_MAX: Final = 3
 IN_SYNC_MAX: Final = 2
-OVERRIDES_VARIABLE: Final = "KLAMM_NODE_OVERRIDES"
-"""The overrides of a child process, as JSON. They can have passwords, and all users can read its command line."""
+AUTO_JOIN: Final = "controller.quorum.auto.join.enable"
 
 RESERVED: Final = (
     "process.roles", "node.id", "broker.id", "listeners", "advertised.listeners", "controller.listener.names",
@@ -29,7 +28,7 @@ RESERVED: Final = (
 """Settings that klamm chooses for each node. Users cannot set them."""
 
 
-BROKER_OVERRIDES: Final = {"controller.quorum.auto.join.enable": "false"}
+BROKER_OVERRIDES: Final = {AUTO_JOIN: "false"}
 """Overrides for brokers of settings that are meant for all nodes, but are only valid on controllers."""
 
 

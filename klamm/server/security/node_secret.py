@@ -22,7 +22,11 @@ if TYPE_CHECKING:
 VARIABLE: Final = "KLAMM_NODE_SECRET"
 NODE_USER: Final = "klamm-node"
 NODE_PRINCIPAL: Final = f"User:{NODE_USER}"
-_MODULE: Final = "org.apache.kafka.common.security.plain.PlainLoginModule"
+_LOGIN_MODULES: Final = {
+    "PLAIN": "plain.PlainLoginModule",
+    "SCRAM": "scram.ScramLoginModule",
+    "OAUTHBEARER": "oauthbearer.OAuthBearerLoginModule",
+}
 _PROTOCOL_MAP: Final = "listener.security.protocol.map"
 
 
@@ -45,9 +49,15 @@ def node_login(secret: str) -> SaslLogin:
     return SaslLogin("PLAIN", NODE_USER, secret)
 
 
+def jaas_config(mechanism: str, options: Mapping[str, str]) -> str:
+    """The `sasl.jaas.config` of a login that klamm has set up. The values need no escapes."""
+    module = f"org.apache.kafka.common.security.{_LOGIN_MODULES[mechanism.partition('-')[0]]}"
+    return " ".join([module, "required", *(f'{name}="{value}"' for name, value in options.items())]) + ";"
+
+
 def only_for_nodes(listeners: Collection[str], secret: str, given: Mapping[str, str]) -> dict[str, str]:
     """Settings above `given` with which the named listeners serve only nodes, and these are super users."""
-    login = f'{_MODULE} required username="{NODE_USER}" password="{secret}" user_{NODE_USER}="{secret}";'
+    login = jaas_config("PLAIN", {"username": NODE_USER, "password": secret, f"user_{NODE_USER}": secret})
     entries = given.get(_PROTOCOL_MAP, ",".join(f"{name}:{name}" for name in SECURITY_PROTOCOLS)).split(",")
     kept = [entry for entry in entries if entry.strip() and entry.partition(":")[0].strip().upper() not in listeners]
     settings = {

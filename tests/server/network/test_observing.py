@@ -32,7 +32,7 @@ class Seen(list):
 
 @pytest.fixture
 async def served():
-    async with served_node("--rest", "0") as node:
+    async with served_node("rest") as node:
         await node.create("t")
         yield node
 

@@ -70,7 +70,7 @@ async def test_a_fetch_over_the_quota_has_its_records() -> None:
 
 
 async def test_a_limit_for_new_connections_is_no_work_for_requests() -> None:
-    async with served_node("--rest", "0") as node:
+    async with served_node("rest") as node:
         for kind, key, has_quotas in (("ip", "connection_creation_rate", False), ("user", "producer_byte_rate", True)):
             entity = [Entry.EntityData(entity_type=kind, entity_name=None)]
             ops = [Entry.OpData(key=key, value=1e6, remove=False)]

@@ -53,7 +53,7 @@ async def add_scram_user(node: ServedNode, name: str, password: str) -> None:
 
 
 async def test_users_of_every_mechanism() -> None:
-    async with served_node("--http", "0", **SETTINGS) as node:
+    async with served_node("http", **SETTINGS) as node:
         await add_scram_user(node, "bob", "pässword")
         for headers, expected in (
             ({}, 401),
@@ -79,7 +79,7 @@ async def test_rules_for_the_host_of_a_client() -> None:
         hosts.append(context.client_host)
         return ()
 
-    async with served_node("--http", "0", **SETTINGS) as node:
+    async with served_node("http", **SETTINGS) as node:
         broker = node.node.broker
         broker.policies = Policies(authorizer=SimpleNamespace(refused=refused))  # type: ignore[arg-type]
         service: Any = SimpleNamespace(
@@ -93,7 +93,7 @@ async def test_a_failing_service_does_not_leave_a_request_without_response() -> 
     def fail(request: Request) -> Any:
         raise ValueError("a fault")
 
-    async with served_node("--http", "0", **SETTINGS) as node:
+    async with served_node("http", **SETTINGS) as node:
         await add_scram_user(node, "bob", "pw")
         reply = HttpAccess(node.node.broker).identify(Request("GET", "/", headers=basic("bob", "pw")), fail)
         assert isinstance(reply, Reply)
@@ -103,7 +103,7 @@ async def test_a_failing_service_does_not_leave_a_request_without_response() -> 
 
 async def test_rules_decide_what_a_user_may_do() -> None:
     rules = {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:admin"}
-    async with served_node("--http", "0", **SETTINGS, **rules) as node:
+    async with served_node("http", **SETTINGS, **rules) as node:
         alice, admin = basic("alice", "pw"), basic("admin", "secret")
         for target, service in (("/metrics", "metrics"), ("/subjects", "registry"), ("/v3/clusters", "rest")):
             assert await status(node, alice, target, service) == 403
@@ -136,7 +136,7 @@ async def test_https_with_the_certificates_of_the_listener(
         "authorizer.class.name": STANDARD_AUTHORIZER,
         "super.users": "User:CN=alice" + (";User:ANONYMOUS" if auth == "requested" else ""),
     }
-    async with served_node("--http", "0", **settings) as node:
+    async with served_node("http", **settings) as node:
         assert node.addresses["metrics"].startswith("https://")
         port = int(node.addresses["metrics"].split("/")[2].rpartition(":")[2])
 
@@ -153,10 +153,10 @@ async def test_https_with_the_certificates_of_the_listener(
 
 async def test_other_nodes_have_the_secret(monkeypatch: pytest.MonkeyPatch) -> None:
     rules = {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:admin"}
-    async with served_node("--http", "0", **SETTINGS, **rules) as node:
+    async with served_node("http", **SETTINGS, **rules) as node:
         assert await status(node, {"x-klamm-node": ""}) == 401
     monkeypatch.setenv("KLAMM_NODE_SECRET", "0123456789abcdef")
-    async with served_node("--http", "0", **SETTINGS, **rules) as node:
+    async with served_node("http", **SETTINGS, **rules) as node:
         assert await status(node, {"x-klamm-node": "0123456789abcdef"}) == 200
         assert await status(node, {"x-klamm-node": "0123456789abcdeä"}) == 401
         assert await status(node, {"x-klamm-node": "wrong", **basic("alice", "pw")}) == 403
@@ -193,7 +193,7 @@ async def test_changed_stores_apply_to_https_in_both_directions(tmp_path, monkey
     }
     to_others = []
     monkeypatch.setattr("klamm.registry.service.Forwarding", lambda _, client, clock: to_others.append(client))
-    async with served_node("--http", "0", **settings) as node:
+    async with served_node("http", **settings) as node:
         port, clock = int(node.addresses["rest"].rpartition(":")[2]), node.node.clock
         clients = [
             HttpClient(TlsClientNetwork(trusting(files.authority, files.client, files.client_key)), clock, 10_000)

@@ -15,7 +15,7 @@ from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.record_encoding import Record
 from klamm.kproto.records import build_batch
-from klamm.launch.directories import free_ports
+from klamm.launch.ports import free_ports
 from klamm.log.disk.disk import RealDisk
 from klamm.log.disk.memory_disk import MEMORY_DIRECTORY, MemoryDisk
 from klamm.presets.certificates import STORE_PASSWORD, certificates

@@ -42,7 +42,7 @@ async def protected(**settings):
         "super.users": "User:admin;User:ANONYMOUS",
         "listeners": "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
     }
-    async with served_node("--http", "0", **SETTINGS | rules | settings) as node:
+    async with served_node("http", **SETTINGS | rules | settings) as node:
         await node.create("t")
         await node.produce("t", b"payroll")
         yield node

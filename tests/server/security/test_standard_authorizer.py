@@ -16,7 +16,7 @@ from klamm.kproto.messages.delete_acls import DeleteAclsRequest
 from klamm.kproto.messages.describe_acls import DescribeAclsRequest
 from klamm.kproto.messages.describe_configs import DescribeConfigsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
-from klamm.launch.directories import free_ports
+from klamm.launch.ports import free_ports
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.image.acls import ALL, ALLOW, ANY, LITERAL, MATCH, PREFIXED
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from klamm.launch.settings_sources import read_sources
-from klamm.server.config.environment import settings_from
+from klamm.launch.plan import plan_cluster
+from klamm.launch.spec import ClusterSpec
+from klamm.server.config.broker_config import parse_overrides
 from klamm.server.config.values import ConfigError
 
 CLASSES = "org.apache.kafka.common.config.provider."
@@ -16,15 +17,14 @@ CLASSES = "org.apache.kafka.common.config.provider."
 def sources(tmp_path: Path, text: str, environ: dict[str, str] | None = None, *override: str) -> dict[str, str]:
     path = tmp_path / "server.properties"
     path.write_text(text)
-    found = read_sources(str(path), environ or {}, override)
-    given = {p.name: p.value for p in found.properties}
-    return given | {v.name: v.value for v in settings_from(found.environ)} | dict(found.overrides)
+    spec = ClusterSpec(config_file=str(path), settings=parse_overrides(override), memory=True)
+    return dict(plan_cluster(spec, environ or {}).nodes[0].config().static)
 
 
 def test_each_provider(tmp_path: Path) -> None:
     (tmp_path / "secrets").write_text("partitions=7\n")
     (tmp_path / "hours").write_text("5")
-    found = sources(
+    settings = sources(
         tmp_path,
         "config.providers=file,directory,env\n"
         f"config.providers.file.class={CLASSES}FileConfigProvider\n"
@@ -33,7 +33,7 @@ def test_each_provider(tmp_path: Path) -> None:
         f"num.partitions=${{file:{tmp_path}/secrets:partitions}}\n"
         f"log.retention.hours=${{directory:{tmp_path}:hours}}\n"
         "log.segment.bytes=${env:SIZE}00\n"
-        "sasl.server.callback.handler.class=${other:x}\n",
+        "sasl.kerberos.service.name=${other:x}\n",
         {
             "SIZE": "12345",
             "SECRET": r"a\b c",
@@ -42,12 +42,12 @@ def test_each_provider(tmp_path: Path) -> None:
         },
         "num.io.threads=${env:SIZE}",
     )
-    assert found["num.partitions"] == "7"
-    assert found["log.retention.hours"] == "5"
-    assert found["log.segment.bytes"] == "1234500"
-    assert found["sasl.server.callback.handler.class"] == "${other:x}"
-    assert found["broker.rack"] == r"a\b c"
-    assert found["background.threads"] == found["num.io.threads"] == "12345"
+    assert settings["num.partitions"] == "7"
+    assert settings["log.retention.hours"] == "5"
+    assert settings["log.segment.bytes"] == "1234500"
+    assert settings["sasl.kerberos.service.name"] == "${other:x}"
+    assert settings["broker.rack"] == r"a\b c"
+    assert settings["background.threads"] == settings["num.io.threads"] == "12345"
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,149 @@
+"""A node as a child process: `NodeProcess` in the parent, and `main` in the child.
+
+The first line on the child's standard input is its plan, as JSON: a command line would show the passwords to all users.
+Later lines are `leave` and `stop`. The child also stops when the pipe closes, so it ends with its parent. It responds
+on its standard output with `serving` and `left`, and logs to its standard error.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import sys
+from collections import deque
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from klamm.launch.logs import configure
+from klamm.launch.node import NodeInProcess, Serving
+from klamm.launch.plan import ClusterPlan, NodePlan
+from klamm.launch.runner import NodeEnded, Runner, run_main, serve
+from klamm.launch.spec import ClusterSpec
+from klamm.server.config.properties import Property
+from klamm.system import processes
+
+COMMAND: Final = (sys.executable, "-P", "-m", "klamm.launch.child")
+"""-P: a module in the user's folder must not replace one of Python's."""
+_OUTPUT_LINES: Final = 40
+
+
+class NodeProcess:
+    """A `NodeRunner`. Create it in its event loop. `on_output(name, line)` gets its log, on another thread."""
+
+    serving: Serving
+
+    def __init__(
+        self,
+        plan: NodePlan,
+        on_output: Callable[[str, str], None] | None = None,
+        log_format: str = "text",
+        log_level: str = "info",
+    ) -> None:
+        self.plan, self._on_output = plan, on_output
+        self.name = f"node-{plan.node_id}"
+        self._logs = log_format, log_level
+        self._loop = asyncio.get_running_loop()
+        self.is_ready = False
+        self.ended: asyncio.Future[str] = self._loop.create_future()
+        self.process: processes.ChildProcess | None = None
+        """None while it is not running."""
+        self.status = 0
+        """The exit status of its last run."""
+        self._output = deque[str](maxlen=_OUTPUT_LINES)
+        self._response: asyncio.Future[None] = self._loop.create_future()
+
+    async def start(self) -> None:
+        """Raises NodeEnded, OSError. If it is cancelled, the process still has to be stopped."""
+        if self.ended.done():
+            self.ended = self._loop.create_future()
+        self._output.clear()
+        # The name is for people who look at the processes.
+        command = [*COMMAND, self.name]
+        self.process = processes.ChildProcess(command, self._on_message, self._on_line, self._on_exit)
+        await self._request(json.dumps({"plan": self.plan._asdict(), "logs": self._logs}))
+        if not self.is_ready:
+            message = f"{self.name} ended with {processes.status_text(self.status)} before it was ready"
+            raise NodeEnded(message, "\n".join(self._output))
+
+    async def leave(self) -> None:
+        if self.is_ready:
+            await self._request("leave")
+
+    async def stop(self) -> None:
+        if self.process is not None:
+            self.process.send("stop")
+            await asyncio.shield(self.ended)
+
+    async def kill(self) -> None:
+        if self.process is not None:
+            self.process.kill()
+            await asyncio.shield(self.ended)
+
+    async def _request(self, line: str) -> None:
+        """Send a line, and wait for the response or the end of the child."""
+        assert self.process is not None
+        self._response = self._loop.create_future()
+        self.process.send(line)
+        waited: list[asyncio.Future[Any]] = [self._response, self.ended]
+        await asyncio.wait(waited, return_when=asyncio.FIRST_COMPLETED)
+
+    def _on_message(self, line: bytes) -> None:
+        if not line.startswith(b'{"event": '):  # printed while Python started, such as by a sitecustomize.py
+            return
+        message = json.loads(line)
+        if message["event"] == "serving":
+            self.serving, self.is_ready = Serving(**message["serving"]), True
+        if not self._response.done():
+            self._response.set_result(None)
+
+    def _on_line(self, line: bytes) -> None:
+        self._output.append(line.decode(errors="replace"))
+        if self._on_output is not None:
+            self._on_output(self.name, self._output[-1])
+
+    def _on_exit(self, status: int) -> None:
+        self.process, self.is_ready, self.status = None, False, status
+        is_clean = status in (0, processes.STOPPED_BEFORE_ITS_HANDLER)
+        self.ended.set_result("" if is_clean else f"{self.name} ended with {processes.status_text(status)}")
+
+
+async def main() -> int:
+    """The child. Returns its exit status."""
+    output = processes.take_standard_output()
+    stopping, lines = asyncio.Event(), asyncio.Queue[bytes]()
+
+    def respond(event: str, **more: Mapping[str, Any]) -> None:
+        with contextlib.suppress(BrokenPipeError, ValueError):  # the parent has ended, or the node
+            output.write(f"\n{json.dumps({'event': event, **more})}\n")
+            output.flush()
+
+    async def follow_commands() -> None:
+        while await lines.get() != b"stop":
+            # Not awaited: a stop must not wait for a quorum that is gone.
+            asyncio.ensure_future(node.leave()).add_done_callback(lambda _: respond("left"))
+        stopping.set()
+
+    processes.on_stop(stopping.set)
+    processes.on_user_signal(lambda: None)  # meant for the parent, which restarts the nodes
+    processes.watch_parent(lines.put_nowait, lambda: lines.put_nowait(b"stop"))
+    if (first := await lines.get()) == b"stop":
+        return 0
+    message = json.loads(first)
+    configure(*message["logs"])
+    plan = NodePlan(**message["plan"])
+    if plan.properties is not None:
+        plan = plan._replace(properties=[Property(*entry) for entry in plan.properties])
+    node = NodeInProcess(plan)
+    commands = asyncio.ensure_future(follow_commands())
+    try:
+        runner = Runner(ClusterPlan(ClusterSpec(), [plan]), [node])
+        return await serve(runner, stopping, lambda: respond("serving", serving=node.serving._asdict()))
+    finally:
+        commands.cancel()
+        with contextlib.suppress(BrokenPipeError):
+            output.close()
+
+
+if __name__ == "__main__":
+    sys.exit(run_main(main()))

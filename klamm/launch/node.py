@@ -1,0 +1,158 @@
+"""A node in this process: the one place that assembles a `Node` from its plan."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import logging
+import os
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from klamm.log.disk.disk import Disk, RealDisk
+from klamm.log.disk.memory_disk import MemoryDisk
+from klamm.metadata.features import KRAFT_VERSION
+
+if TYPE_CHECKING:
+    from klamm.launch.plan import NodePlan
+    from klamm.log.dirs.loading import Progress
+    from klamm.server.config.broker_config import BrokerConfig
+    from klamm.server.node import Node
+
+log = logging.getLogger(__name__)
+
+_POLL_S: Final = 0.05
+
+
+class Serving(NamedTuple):
+    """What a node reports when it serves. `urls`: those of its HTTP services, by name."""
+
+    node_id: int
+    pid: int
+    address: str
+    roles: Sequence[str]
+    cluster_id: str
+    urls: Mapping[str, str]
+
+
+class NodeInProcess:
+    """A `NodeRunner`. A restarted node has the same disk, also in memory. Create it in its event loop.
+
+    `progress(done, total)` is called with the number of loaded logs.
+    """
+
+    node: Node
+    serving: Serving
+
+    def __init__(self, plan: NodePlan, progress: Progress | None = None) -> None:
+        self.plan, self._progress = plan, progress
+        self.disk: Disk = MemoryDisk() if plan.in_memory else RealDisk()
+        self.is_ready = False
+        self.ended: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        self._ending: asyncio.Future[None] | None = None
+
+    async def start(self) -> None:
+        """Raises ConfigError, LogDirError, StorageError, InvalidMetaProperties, KafkaError, ProtocolError, OSError."""
+        if self.ended.done():
+            self.ended = asyncio.get_running_loop().create_future()
+        self._ending = None
+        config = self.plan.config()
+        # Clients get a port that the system chooses.
+        if self.plan.in_memory or all(endpoint.port for endpoint in config.listeners.advertised_broker[:1]):
+            await self._start(config)
+        else:
+            await self._start_on_kept_port(config)
+
+    async def _start_on_kept_port(self, config: BrokerConfig) -> None:
+        """Serve on the port of the last start in this data directory, or on another one if it is in use."""
+        from klamm.launch import ports
+
+        kept = ports.KeptPort(config.log_dirs[0])
+        if kept.port and ports.is_free(config.listeners.broker[0].host, kept.port):
+            try:
+                await self._start(self.plan._replace(port=kept.port).config())
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:  # another process can take the port while the node loads its logs
+                    raise
+        if not self.is_ready:
+            await self._start(config)
+        kept.keep(int(self.serving.address.rpartition(":")[2]))
+
+    async def _start(self, config: BrokerConfig) -> None:
+        from klamm.server.node import Node  # a process that only runs children does not need the server
+
+        plan, services, network = self.plan, None, None
+        if plan.services:
+            from klamm.launch.services import HttpServices
+
+            services = HttpServices(
+                config, plan.services, plan.service_peers, plan.environ, is_console_remote=plan.console_remote
+            )
+        if plan.held_ports:
+            from klamm.launch.ports import NetworkWithHeldPorts
+
+            network = NetworkWithHeldPorts(plan.held_ports)
+        if config.scram_users or plan.feature_levels or plan.initial_voters:
+            from klamm.server.formatting import format_new_node
+
+            format_new_node(config, self.disk, plan.feature_levels, plan.initial_voters)
+        new_services = None if services is None else services.new
+        node = self.node = Node(config, disk=self.disk, network=network, optional_services=new_services)
+        await node.start(self._progress)
+        try:
+            await self._complete(node)
+        except BaseException:
+            await node.halt()
+            raise
+        urls = {} if services is None else services.urls()
+        cluster_id = node.metadata.storage.cluster_id
+        self.serving = Serving(
+            node.node_id, os.getpid(), node.bootstrap_servers, sorted(config.roles), cluster_id, urls
+        )
+        self.is_ready = True
+        node.failed.add_done_callback(lambda _: self._end(node, is_clean=False))
+
+    async def _complete(self, node: Node) -> None:
+        """What the plan asks of a node that runs."""
+        plan = self.plan
+        if plan.has_scram_users and plan.node_id == 1 and "broker" in node.config.roles:
+            from klamm.presets.users import create_users
+
+            await create_users(node.broker, None if plan.in_memory else plan.cluster_dir or node.config.log_dirs[0])
+        if plan.replaces_voter:
+            # The cluster is ready when it can lose a disk again.
+            log.warning("node %d has lost its data: it replaces its former voter in the quorum", node.node_id)
+            while not node.metadata.log.raft.is_voter and not node.failed.done():
+                await asyncio.sleep(_POLL_S)
+        stored = node.metadata.image.features
+        for name, level in plan.feature_levels.items():
+            if stored and name != KRAFT_VERSION and stored.get(name, 0) != level:
+                message = "%s is %d, not %d: feature levels only apply to a new cluster. kafka-features changes them"
+                log.warning(message, name, stored.get(name, 0), level)
+
+    async def leave(self) -> None:
+        if self.is_ready:
+            # The leader of the quorum would wait for a successor, although the other voters stop, too.
+            self.node.metadata.resign = partial(asyncio.sleep, 0)  # type: ignore[method-assign]
+            await self.node.leave()
+
+    async def stop(self) -> None:
+        await self._await_end(is_clean=True)
+
+    async def kill(self) -> None:
+        await self._await_end(is_clean=False)
+
+    async def _await_end(self, *, is_clean: bool) -> None:
+        if self.is_ready:
+            self._end(self.node, is_clean=is_clean)
+        if self._ending is not None:
+            await asyncio.shield(self._ending)
+
+    def _end(self, node: Node, *, is_clean: bool) -> None:
+        """Begin to end a node, once: it can fail while it is stopped."""
+        if node is self.node and self.is_ready:
+            self.is_ready = False
+            failure = node.failed.result() if node.failed.done() else ""
+            self._ending = asyncio.ensure_future(node.stop() if is_clean and not failure else node.halt())
+            self._ending.add_done_callback(lambda _: self.ended.set_result(failure))

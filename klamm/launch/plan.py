@@ -1,0 +1,363 @@
+"""Turns a `ClusterSpec` into a plan for each node: its settings, directory, ports and services.
+
+Planning checks everything that can be known before a node starts, and writes nothing to the data directory. A single
+node does not import what only clusters need.
+"""
+
+from __future__ import annotations
+
+import errno
+import itertools
+import logging
+import os
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
+
+from klamm.kproto.uuids import uuid_text
+from klamm.launch.spec import DEFAULT_DATA_DIR, ClusterSpec, check_ports
+from klamm.log.disk.memory_disk import MEMORY_DIRECTORY
+from klamm.metadata.features import KRAFT_VERSION
+from klamm.metadata.storage_format import StorageError
+from klamm.runtime.entropy import SystemEntropy
+from klamm.server.config.addresses import Address
+from klamm.server.config.broker_config import BrokerConfig
+from klamm.server.config.environment import cluster_id_from, settings_from, with_file_contents
+from klamm.server.config.profiles import DEFAULT_HOST, DEFAULT_PORT
+from klamm.server.config.properties import Property
+from klamm.server.config.values import ConfigError, Paths
+
+if TYPE_CHECKING:
+    from klamm.launch.directories import ClusterDirectory
+    from klamm.launch.ports import Ports
+    from klamm.presets.preset import Preset
+    from klamm.server.config.local_cluster import LocalNode
+
+log = logging.getLogger(__name__)
+
+
+class NodePlan(NamedTuple):
+    """Everything that one node needs to start. It is plain data: a child process gets it as JSON."""
+
+    profile: str
+    config_file: str
+    properties: Sequence[Property] | None
+    """The content of `config_file`. None: the node reads the file at each start."""
+    environ: Mapping[str, str]
+    overrides: Mapping[str, str]
+    log_dir: str | None = None
+    """None: the settings name the directories."""
+    in_memory: bool = False
+    host: str | None = None
+    """With `port`: replaces the address of the first listener."""
+    port: int | None = None
+    held_ports: Sequence[int] = ()
+    node_id: int = 1
+    """With `roles`: the node's place in a cluster that klamm has planned. A single node has both in its settings."""
+    roles: Sequence[str] = ("broker", "controller")
+    address_for_nodes: str = ""
+    """The listener that serves only nodes, with their secret, if clients have another one."""
+    feature_levels: Mapping[str, int] = {}
+    initial_voters: str = ""
+    replaces_voter: bool = False
+    services: Mapping[str, int | bool] = {}
+    service_peers: Mapping[str, Sequence[str]] = {}
+    """Service -> `id@host:port` of that service on each broker."""
+    console_remote: bool = False
+    has_scram_users: bool = False
+    cluster_dir: str | None = None
+
+    def config(self) -> BrokerConfig:
+        """Load the node's configuration from all sources. Raises ConfigError, OSError."""
+        properties = _read_properties(self.config_file) if self.properties is None else self.properties
+        environ, overrides = dict(self.environ), dict(self.overrides)
+        texts = _texts(properties, environ, overrides)
+        if texts.get("config.providers", "").strip():
+            from klamm.launch.settings_sources import resolve_providers
+
+            properties, environ, overrides = resolve_providers(texts, properties, environ, overrides)
+        if self.in_memory or self.log_dir is not None:
+            # In a text, a comma in the path would separate two directories.
+            overrides["log.dirs"] = Paths.of(self.log_dir or MEMORY_DIRECTORY)
+        config = BrokerConfig.load(
+            profile=self.profile,
+            properties=properties,
+            properties_name=self.config_file,
+            environ=environ,
+            overrides=overrides,
+            host=self.host,
+            port=self.port,
+            exists=None if self.in_memory else os.path.exists,
+        )
+        if self.has_scram_users:
+            from klamm.presets.preset import SCRAM_MECHANISM, USERS
+
+            own = {(SCRAM_MECHANISM, name): password for name, password in USERS.items()}
+            config.scram_users = {**own, **config.scram_users}
+        return config
+
+
+class ClusterPlan(NamedTuple):
+    """`open_directory` locks and writes the directory of a cluster. `preset`: what clients need, if it is protected."""
+
+    spec: ClusterSpec
+    nodes: Sequence[NodePlan]
+    preset: Preset | None = None
+    open_directory: Callable[[], AbstractContextManager[None]] = nullcontext
+
+
+def plan_cluster(
+    spec: ClusterSpec, environ: Mapping[str, str], held: Ports | None = None, placed: Sequence[LocalNode] = ()
+) -> ClusterPlan:
+    """Plan all nodes. Raises ValueError, StorageError, InvalidMetaProperties, OSError.
+
+    `environ` has settings as for the Kafka images. `held` is for a caller that restarts the nodes and sends them
+    requests: it reserves all ports, and a protected single node also gets a listener for that caller. `placed`: the
+    addresses of the nodes, if the caller has chosen them.
+    """
+    spec.check()
+    properties = _read_properties(spec.config_file) if spec.config_file else []
+    common = NodePlan(
+        spec.profile,
+        spec.config_file or "",
+        properties,
+        with_file_contents(environ),
+        dict(spec.settings),
+        in_memory=spec.memory,
+        feature_levels=spec.feature_levels(),
+        console_remote=spec.console_remote,
+    )
+    if spec.brokers is None:
+        return _plan_single(spec, common, held)
+    return _plan_several(spec, common, held, placed)
+
+
+def nodes_in(directory: str) -> list[str]:
+    """The nodes of a cluster in a directory. A single node can have such names, too: for a topic called `node`."""
+    names = sorted(os.listdir(directory)) if os.path.isdir(directory) else []
+    marks = ("meta.properties", "data", "server.properties")
+    return [
+        name
+        for name in names
+        if name.startswith("node-") and any(os.path.exists(os.path.join(directory, name, mark)) for mark in marks)
+    ]
+
+
+# -- a single node --
+
+
+def _plan_single(spec: ClusterSpec, node: NodePlan, held: Ports | None) -> ClusterPlan:
+    texts = _texts(node.properties or (), node.environ, node.overrides)
+    has_log_dirs = bool(texts.keys() & {"log.dirs", "log.dir"})
+    log_dir = None if spec.memory else spec.data_dir or (None if has_log_dirs else DEFAULT_DATA_DIR)
+    if log_dir is not None and (names := nodes_in(log_dir)):
+        raise StorageError(
+            f"{log_dir} contains the nodes of a cluster ({', '.join(names)}): start it as before, with --brokers or "
+            "Cluster(brokers=...), or use another directory"
+        )
+    node = node._replace(log_dir=log_dir, host=spec.host, port=spec.port, services=spec.services)
+    host, port = spec.host or DEFAULT_HOST, DEFAULT_PORT if spec.port is None else spec.port
+    if held is not None:
+        if "listeners" in texts and spec.secure is None:
+            node = node._replace(port=spec.port or None)
+        else:
+            port = held.take(host, port)
+            node = node._replace(port=port)
+        node = node._replace(services={name: each or held.take(host) for name, each in spec.services.items()})
+    preset = _preset(spec, host, port)
+    if preset is not None and held is not None:
+        from klamm.server.config.local_cluster import LocalNode
+
+        local = LocalNode(node.node_id, DEFAULT_HOST, held.take(DEFAULT_HOST), 0)
+        node = _protected(_with_secret(node), preset, local, Address(host, port))
+    elif preset is not None:
+        node = node._replace(overrides={**preset.settings, **node.overrides}, has_scram_users=preset.has_scram_users)
+    return ClusterPlan(spec, [node._replace(held_ports=() if held is None else held.held)], preset)
+
+
+# -- several nodes --
+
+
+def _plan_several(spec: ClusterSpec, common: NodePlan, held: Ports | None, placed: Sequence[LocalNode]) -> ClusterPlan:
+    from klamm.launch.directories import ClusterDirectory, NewNode
+    from klamm.launch.ports import Ports
+    from klamm.launch.services import plan_services
+    from klamm.server.config.local_cluster import node_ids, refuse_reserved
+
+    refuse_reserved(_texts(common.properties or (), common.environ, common.overrides))
+    ids = node_ids(spec.brokers or 1, spec.controllers)
+    brokers = [node_id for node_id, is_broker, _ in ids if is_broker]
+    controllers = [node_id for node_id, _, is_controller in ids if is_controller]
+    cluster_id, directory = cluster_id_from(common.environ), None
+    if not spec.memory:
+        directory = ClusterDirectory(spec.data_dir or DEFAULT_DATA_DIR)
+        directory.check({*brokers, *controllers}, controllers, cluster_id)
+        cluster_id = directory.cluster_id or cluster_id
+    ports = held or Ports(is_holding=False)
+    if placed:
+        nodes, clients = list(placed), {node.node_id: Address(node.host, node.port) for node in placed if node.port}
+    else:
+        nodes, clients = _place_nodes(spec, brokers, controllers, directory, ports)
+    services, peers = plan_services(spec.services, clients, [node.controller_port for node in nodes], ports)
+    common = _with_secret(common)
+    common = common._replace(
+        environ={**common.environ, "CLUSTER_ID": cluster_id or uuid_text(SystemEntropy().uuid())},
+        held_ports=ports.held,
+        initial_voters=_initial_voters(spec, nodes, directory),
+        service_peers=peers,
+    )
+    preset = _preset(spec, spec.host or DEFAULT_HOST, 0)
+    plans, new_nodes = [], {}
+    for node in nodes:
+        plan = _plan_member(common, node, nodes, directory)._replace(services=services.get(node.node_id, {}))
+        plan = _protected(plan, preset, node, clients.get(node.node_id))
+        # An invalid setting is reported once, before any node starts.
+        new_nodes[node.node_id] = NewNode(plan.properties or (), plan.config())
+        if directory is not None:
+            plan = plan._replace(config_file=directory.settings_file(node.node_id), properties=None)
+        plans.append(plan)
+    if directory is None:
+        return ClusterPlan(spec, plans, preset)
+    open_directory = partial(directory.open, new_nodes, common.initial_voters, common.feature_levels)
+    return ClusterPlan(spec, plans, preset, open_directory)
+
+
+def _place_nodes(
+    spec: ClusterSpec,
+    brokers: Sequence[int],
+    controllers: Sequence[int],
+    directory: ClusterDirectory | None,
+    ports: Ports,
+) -> tuple[list[LocalNode], dict[int, Address]]:
+    """The nodes with their addresses, and those of the brokers for clients.
+
+    Ports are consecutive from `spec.port`, brokers first, or free ones. Controllers keep the ports that are in the
+    metadata, and the others skip these.
+    """
+    from klamm.launch.ports import is_free
+    from klamm.server.config.local_cluster import CLIENTS, LocalNode
+
+    host, first = spec.host or DEFAULT_HOST, DEFAULT_PORT if spec.port is None else spec.port
+    fixed = {node_id: port for node_id in controllers if directory and (port := directory.controller_port(node_id))}
+    for node_id, port in fixed.items():
+        if port == first:
+            raise ConfigError("--port", first, f"another port: this one belongs to the controller of node {node_id}")
+        if not is_free(DEFAULT_HOST, port):
+            # The brokers would take whatever listens there for their controller, such as the original of a copy.
+            raise OSError(
+                errno.EADDRINUSE,
+                f"the controller of node {node_id} must keep port {port}, which is in use: stop the program that has "
+                "it, such as a copy of this cluster",
+            )
+        ports.take(DEFAULT_HOST, port)
+    # A protected cluster and one in a test use the numbers for their clients only.
+    is_numbered = bool(first) and spec.secure is None and not ports.is_holding
+    wanted = dict.fromkeys(brokers, 0)
+    numbers = (port for port in itertools.count(first) if port not in fixed.values())
+    if first:
+        check_ports("port", first, len(brokers) + len(controllers) * is_numbered)
+        wanted = dict(zip(brokers, numbers, strict=False))
+    elif directory is not None and spec.secure is None and not ports.is_holding:
+        wanted = {node_id: directory.last_port(node_id, CLIENTS) for node_id in brokers}
+    usable = {node_id: port for node_id, port in wanted.items() if first or (port and is_free(host, port))}
+    usable = {node_id: ports.take(host, port) for node_id, port in usable.items()}
+    clients = {node_id: Address(host, usable.get(node_id) or ports.take(host)) for node_id in brokers}
+    nodes = []
+    for node_id in sorted({*brokers, *controllers}):
+        address = clients.get(node_id, Address(host, 0))
+        if wanted.get(node_id) not in (None, 0, address.port):
+            message = "node %d listens on port %d: port %d of the last start is in use"
+            log.info(message, node_id, address.port, wanted[node_id])
+        if address.port and spec.secure is not None:
+            address = Address(DEFAULT_HOST, ports.take(DEFAULT_HOST))
+        controller_port = fixed.get(node_id, 0)
+        if node_id in controllers and not controller_port:
+            controller_port = ports.take(DEFAULT_HOST, next(numbers) if is_numbered else 0)
+        nodes.append(LocalNode(node_id, *address, controller_port))
+    return nodes, clients
+
+
+def _initial_voters(spec: ClusterSpec, nodes: Sequence[LocalNode], directory: ClusterDirectory | None) -> str:
+    """The dynamic voters of a new cluster; "" if the cluster is not new, or has static voters.
+
+    In memory the voters are static by default: a node that is restarted there is empty, and cannot prove who it was.
+    """
+    if directory is not None and (directory.initial_voters is not None or not directory.is_new):
+        return directory.initial_voters or ""
+    if not spec.features.get(KRAFT_VERSION, 0 if spec.memory else 1):
+        return ""
+    voters = [node for node in nodes if node.controller_port]
+    return ",".join(f"{node.node_id}@{node.quorum_address}:{uuid_text(SystemEntropy().uuid())}" for node in voters)
+
+
+def _plan_member(
+    common: NodePlan, node: LocalNode, nodes: Sequence[LocalNode], directory: ClusterDirectory | None
+) -> NodePlan:
+    from klamm.server.config.local_cluster import AUTO_JOIN, settings_of
+
+    given = {entry.name: entry for entry in common.properties or ()}
+    is_static = not common.initial_voters and (directory is None or not directory.voters.voters)
+    settings = settings_of(node, nodes, {name: entry.value for name, entry in given.items()}, static_voters=is_static)
+    plan = common._replace(node_id=node.node_id, roles=node.roles, overrides={**common.overrides, **node.overrides})
+    if directory is not None:
+        settings["log.dirs"] = directory.log_directory(node.node_id)
+        plan = plan._replace(log_dir=settings["log.dirs"], cluster_dir=directory.path)
+        if node.controller_port and directory.replaces_voter(node.node_id):
+            settings[AUTO_JOIN] = "true"
+            plan = plan._replace(replaces_voter=True, overrides={**plan.overrides, AUTO_JOIN: "true"})
+    lines = {name: entry.line for name, entry in given.items()}
+    return plan._replace(properties=[Property(name, value, lines.get(name, 0)) for name, value in settings.items()])
+
+
+# -- both --
+
+
+def _preset(spec: ClusterSpec, host: str, port: int) -> Preset | None:
+    """Creates the certificates if they are missing."""
+    if spec.secure is None:
+        return None
+    from pathlib import Path
+
+    from klamm.presets.preset import parse_kinds, preset
+
+    return preset(parse_kinds(spec.secure), Path(spec.secure_dir).absolute(), host, port)
+
+
+def _with_secret(plan: NodePlan) -> NodePlan:
+    """With the secret by which the nodes know each other: the user's, or a new one."""
+    from klamm.server.security.node_secret import VARIABLE, new_secret, secret_from
+
+    return plan._replace(environ={**plan.environ, VARIABLE: secret_from(plan.environ) or new_secret(SystemEntropy())})
+
+
+def _protected(plan: NodePlan, preset: Preset | None, node: LocalNode, clients: Address | None) -> NodePlan:
+    """With the preset on the listener for `clients`. The listeners of `node` then serve only nodes.
+
+    The preset overrides the user's file and variables, but not the user's overrides.
+    """
+    from klamm.server.security.node_secret import for_quorum, secret_from
+
+    secret, given = secret_from(plan.environ), _texts(plan.properties or (), plan.environ, plan.overrides)
+    if preset is None:
+        return plan._replace(overrides={**plan.overrides, **for_quorum(secret, given)})
+    from klamm.presets.preset import with_node_listeners
+
+    overrides = {**preset.settings, **plan.overrides}
+    return plan._replace(
+        overrides=overrides | with_node_listeners(preset, clients, node, secret, {**given, **overrides}),
+        address_for_nodes=node.address if node.port else "",
+        has_scram_users=preset.has_scram_users,
+    )
+
+
+def _read_properties(path: str) -> list[Property]:
+    from klamm.launch.settings_sources import read_properties
+
+    return read_properties(path)
+
+
+def _texts(properties: Sequence[Property], environ: Mapping[str, str], overrides: Mapping[str, str]) -> dict[str, str]:
+    """All settings that the user has given, as they are written."""
+    texts = {entry.name: entry.value for entry in properties}
+    return texts | {variable.name: variable.value for variable in settings_from(environ)} | dict(overrides)

@@ -1,0 +1,188 @@
+"""Starts and stops the nodes of a plan together, whether they run in this process or as child processes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import gc
+import sys
+from collections.abc import Callable, Coroutine, Iterable
+from typing import TYPE_CHECKING, Any, Final, Protocol
+
+from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.log.dirs.meta_properties import InvalidMetaProperties
+from klamm.log.disk.log_dir import LogDirError
+from klamm.metadata.storage_format import StorageError
+from klamm.server.config.profiles import DEFAULT_HOST
+
+if TYPE_CHECKING:
+    from klamm.launch.node import Serving
+    from klamm.launch.plan import ClusterPlan, NodePlan
+
+_LEAVE_TIMEOUT_S: Final = 10.0
+
+
+class NodeEnded(Exception):
+    """A node has ended before the cluster was ready. `output`: the last lines of its process."""
+
+    def __init__(self, message: str, output: str = "") -> None:
+        super().__init__(message)
+        self.output = output
+
+
+START_ERRORS: Final = (
+    ValueError, LogDirError, StorageError, InvalidMetaProperties, ProtocolError, KafkaError, OSError, NodeEnded
+)  # fmt: skip
+"""Why planning or starting can fail without a fault of klamm. `error_text` has the message for the user."""
+
+
+def error_text(error: BaseException) -> str:
+    if isinstance(error, OSError):
+        return f"{error.strerror or error}{f': {error.filename}' if error.filename else ''}"
+    return str(error.message or error) if isinstance(error, KafkaError) else str(error)
+
+
+class NodeRunner(Protocol):
+    """Runs one node, any number of times. `leave`, `stop` and `kill` do nothing if it is not running."""
+
+    plan: NodePlan
+    is_ready: bool
+    serving: Serving
+    """The report of its last start."""
+    ended: asyncio.Future[str]
+    """Resolved when this run has ended: with the reason, or with "" if nothing went wrong."""
+
+    async def start(self) -> None:
+        """Return when the node serves."""
+
+    async def leave(self) -> None:
+        """Hand over its partitions because all nodes are about to stop."""
+
+    async def stop(self) -> None:
+        """Stop cleanly: other nodes become the leaders before its connections close."""
+
+    async def kill(self) -> None:
+        """End at once: no notice to other nodes, no further writes."""
+
+
+class Runner:
+    """A cluster from its start to its end. Call `stop` or `kill` also if `start` has failed or was cancelled."""
+
+    def __init__(self, plan: ClusterPlan, nodes: Iterable[NodeRunner]) -> None:
+        self.plan, self.nodes = plan, list(nodes)
+        self.preset = plan.preset
+        """What clients need; after the start with the address of the issuer of tokens."""
+        self._resources = contextlib.AsyncExitStack()
+
+    async def start(self) -> None:
+        """Return when all nodes serve. Raises one of START_ERRORS."""
+        if self.preset is not None and self.preset.mechanism == "OAUTHBEARER":
+            from pathlib import Path
+
+            from klamm.presets.users import start_issuer
+
+            issuer = await start_issuer(Path(self.plan.spec.secure_dir).absolute(), self.plan.spec.host or DEFAULT_HOST)
+            self._resources.push_async_callback(issuer.close)
+            self.preset = self.preset._replace(token_url=issuer.url)
+        self._resources.enter_context(self.plan.open_directory())
+        starts = [asyncio.ensure_future(node.start()) for node in self.nodes]
+        try:
+            while pending := [start for start in starts if not start.done()]:
+                await _first_of(*pending, *(node.ended for node in self.nodes))
+                for start in starts:
+                    if start.done():
+                        start.result()
+                for node, start in zip(self.nodes, starts, strict=True):
+                    if start.done() and node.ended.done():  # the others may wait for it for ever
+                        raise NodeEnded(node.ended.result() or f"node-{node.plan.node_id} was stopped")
+        finally:
+            for start in starts:
+                start.cancel()
+            await asyncio.gather(*starts, return_exceptions=True)
+
+    async def stop(self) -> None:
+        """Stop all nodes cleanly: brokers before separate controllers, which move their partitions."""
+        async with self._resources:
+            brokers = [node for node in self.nodes if "broker" in node.plan.roles]
+            # Brokers that are the controllers, too, hand over while all of them are running: when the first ones have
+            # stopped, the last one has no quorum, and waits for it in vain.
+            leaving = [node for node in self.nodes if node.is_ready and "controller" in node.plan.roles]
+            if len(leaving) > 1:
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(_LEAVE_TIMEOUT_S):
+                        await asyncio.gather(*(node.leave() for node in leaving))
+            await asyncio.gather(*(node.stop() for node in brokers))
+            await asyncio.gather(*(node.stop() for node in self.nodes))
+
+    async def kill(self) -> None:
+        async with self._resources:
+            await asyncio.gather(*(node.kill() for node in self.nodes))
+
+    def ready(self) -> dict[str, Any]:
+        """The content of the ready file."""
+        brokers = [node.serving for node in self.nodes if "broker" in node.plan.roles]
+        rows = [
+            {
+                "id": node.serving.node_id,
+                "pid": node.serving.pid if node.is_ready else None,
+                "address": node.serving.address,
+                "roles": node.serving.roles,
+            }
+            for node in self.nodes
+        ]
+        return {
+            "bootstrap_servers": ",".join(broker.address for broker in brokers),
+            "cluster_id": brokers[0].cluster_id,
+            "nodes": rows,
+            **{name: ",".join(broker.urls[name] for broker in brokers) for name in brokers[0].urls},
+        }
+
+    async def start_unless(self, stopping: asyncio.Event) -> bool:
+        """`start`. Returns False if `stopping` was set first: a start can be long, such as after a crash."""
+        starting, stopped = asyncio.ensure_future(self.start()), asyncio.ensure_future(stopping.wait())
+        try:
+            await _first_of(starting, stopped)
+        finally:
+            starting.cancel()
+            stopped.cancel()
+        await asyncio.wait([starting])
+        if not starting.cancelled():
+            starting.result()
+        return not starting.cancelled()
+
+
+async def serve(runner: Runner, stopping: asyncio.Event, on_ready: Callable[[], None]) -> int:
+    """Run the one node of this process until `stopping` is set or it fails. Returns the exit status."""
+    (node,) = runner.nodes
+    try:
+        if not await runner.start_unless(stopping):
+            return 0
+        # Everything allocated so far stays: exclude it from garbage collection.
+        gc.collect()
+        gc.freeze()
+        gc.set_threshold(50_000, 4, 500)  # so that a collection of the middle generation takes a few ms
+        on_ready()
+        await _first_of(asyncio.ensure_future(stopping.wait()), node.ended)
+    finally:
+        await runner.stop()
+    if failure := node.ended.result():
+        raise NodeEnded(failure)
+    return 0
+
+
+def run_main(main: Coroutine[Any, Any, int]) -> int:
+    """Run the main coroutine of a process. Returns its exit status, or 1 after printing one of START_ERRORS."""
+    from klamm.server.network.event_loop import new_event_loop
+    from klamm.system.descriptors import raise_descriptor_limit
+
+    raise_descriptor_limit()
+    try:
+        with asyncio.Runner(loop_factory=new_event_loop) as runner:
+            return runner.run(main)
+    except START_ERRORS as error:
+        print(f"klamm: {error_text(error)}", file=sys.stderr)
+        return 1
+
+
+async def _first_of(*futures: asyncio.Future[Any]) -> None:
+    await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)

@@ -1,0 +1,143 @@
+"""`ClusterSpec`: the description of a node or a cluster, as plain data. A new option is a field here."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from klamm.server.config.addresses import PORT_MAX
+from klamm.server.config.profiles import PROFILES, TEST
+from klamm.server.config.values import ConfigError
+
+DEFAULT_DATA_DIR: Final = "klamm-data"
+DEFAULT_SECURE_DIR: Final = "klamm-secure"
+SHARED: Final = "http"
+"""The name of the port that has all services without a port of their own."""
+SERVICE_PORTS: Final = {"registry": 8081, "rest": 8082, "metrics": 9404, "console": 9021, SHARED: 8080}
+"""The HTTP services with their default ports."""
+
+
+class ClusterSpec(NamedTuple):
+    """The fields are the options of `klamm start`, and the keys of the JSON form."""
+
+    brokers: int | None = None
+    """None: one node, whose settings decide its roles. It can also be a part of a cluster on several machines."""
+    controllers: int = 0
+    """Separate controllers. Without them, the brokers are the controllers."""
+    restart: bool = False
+    """Whether `klamm start` restarts a node that dies."""
+    profile: str = TEST
+    config_file: str | None = None
+    settings: Mapping[str, str] = {}
+    """They override the profile, the file and the environment."""
+    data_dir: str | None = None
+    memory: bool = False
+    host: str | None = None
+    port: int | None = None
+    """The port of the first broker; 0 for free ports."""
+    secure: str | None = None
+    secure_dir: str = DEFAULT_SECURE_DIR
+    registry: int | bool = False
+    """For each service: True for its default port, 0 for a free one."""
+    rest: int | bool = False
+    metrics: int | bool = False
+    console: int | bool = False
+    http: int | bool = False
+    console_remote: bool = False
+    release_version: str | None = None
+    features: Mapping[str, int] = {}
+    """With `release_version`: the feature levels of a new cluster."""
+
+    @classmethod
+    def from_json(cls, text: str | bytes) -> ClusterSpec:
+        """Parse an object with some of the fields. null stands for the default. Raises ValueError."""
+        values = json.loads(text)
+        if not isinstance(values, dict):
+            raise ValueError('expected a JSON object, such as {"brokers": 3}')
+        for name in values.keys() - cls._fields:
+            raise ValueError(f"unknown key {name!r}; the keys are {', '.join(cls._fields)}")
+        spec = cls(**{name: value for name, value in values.items() if value is not None})
+        _check_types(spec)
+        return spec._replace(settings=setting_texts(spec.settings))
+
+    @property
+    def services(self) -> dict[str, int | bool]:
+        """The HTTP services that are switched on, with their ports."""
+        return {name: port for name in SERVICE_PORTS if (port := getattr(self, name)) is not False}
+
+    def check(self) -> None:
+        """Raises ValueError if an option is invalid or contradicts another. Settings are checked with the plan."""
+        _check_types(self)
+        if self.brokers is not None:
+            from klamm.server.config.local_cluster import node_ids
+
+            node_ids(self.brokers, self.controllers)
+        elif self.controllers or self.restart:
+            raise ValueError(f"{'--controllers' if self.controllers else '--restart'} requires --brokers")
+        if self.profile not in PROFILES:
+            raise ConfigError("--profile", self.profile, f"one of {', '.join(PROFILES)}")
+        if self.memory and self.data_dir:
+            raise ValueError("--memory cannot be combined with --data-dir: remove one of them")
+        if self.port is not None and not 0 <= self.port <= PORT_MAX:
+            raise ConfigError("--port", self.port, f"a number from 0 to {PORT_MAX}")
+        for name, port in self.services.items():
+            check_ports(name, port, self.brokers or 1)
+        if self.console_remote and self.console is False and self.http is False:
+            raise ValueError("--console-remote requires --console or --http")
+        if self.secure is not None:
+            from klamm.presets.preset import parse_kinds
+
+            parse_kinds(self.secure)
+        self.feature_levels()
+
+    def feature_levels(self) -> dict[str, int]:
+        """The levels that were chosen, by feature. Raises ValueError."""
+        if self.release_version is None and not self.features:
+            return {}
+        from klamm.metadata.features import METADATA_VERSION, metadata_version_of
+        from klamm.metadata.storage_format import StorageError, bootstrap_records
+
+        levels = dict(self.features)
+        if self.release_version is not None:
+            if METADATA_VERSION in levels:
+                raise ValueError(
+                    f"--release-version sets {METADATA_VERSION}, too: remove it, or remove --feature {METADATA_VERSION}"
+                )
+            levels[METADATA_VERSION] = metadata_version_of(self.release_version)
+        try:
+            bootstrap_records(levels)
+        except StorageError as error:
+            raise ValueError(str(error)) from None
+        return levels
+
+
+def check_ports(option: str, first: int, count: int) -> None:
+    """Raises ConfigError unless `count` consecutive ports can begin at `first`."""
+    if not 0 <= first <= PORT_MAX - count + 1:
+        more = f"with {count - 1} more above it, up to {PORT_MAX}" if count > 1 else f"from 0 to {PORT_MAX}"
+        raise ConfigError(f"--{option}", first, f"a port {more}")
+
+
+def setting_texts(settings: Mapping[str, object]) -> dict[str, str]:
+    """Settings as text: programs often write numbers and booleans."""
+    return {name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in settings.items()}
+
+
+_TYPES: Final[Mapping[str, tuple[str, tuple[type, ...]]]] = {
+    **dict.fromkeys(("brokers", "controllers", "port"), ("an integer", (int,))),
+    **dict.fromkeys(("restart", "memory", "console_remote"), ("true or false", (bool,))),
+    **dict.fromkeys(SERVICE_PORTS, ("true, false or a port", (bool, int))),
+    "settings": ("a mapping of names to strings, numbers or booleans", (str, int, float, bool)),
+    "features": ("a mapping of names to integers", (int,)),
+}
+"""The fields that are not strings: what they expect, and their types; for a mapping, those of its values."""
+
+
+def _check_types(spec: ClusterSpec) -> None:
+    for name, value in spec._asdict().items():
+        default, (expected, types) = spec._field_defaults[name], _TYPES.get(name, ("a string", (str,)))
+        items = value.values() if isinstance(default, Mapping) and isinstance(value, Mapping) else [value]
+        is_valid = all(bool in types if isinstance(item, bool) else isinstance(item, types) for item in items)
+        if value is not default and (not is_valid or isinstance(default, Mapping) != isinstance(value, Mapping)):
+            raise ValueError(f"{name} must be {expected}")  # without the value: settings can have passwords
