@@ -16,7 +16,7 @@ from typing import Any
 from compat.bench.cluster_scale import scale
 from compat.bench.cluster_side import ClusterSide, fresh_cluster
 from compat.bench.failover import ControllerKilled, ControllerStopped, LeaderKilled, LeaderStopped
-from compat.bench.goals import CLUSTER_SIZES
+from compat.bench.metrics import CLUSTER_SIZES
 from compat.bench.replicated import ReplicatedJava, ReplicatedLibrdkafka, ReplicatedRate
 from compat.bench.subject import SHORT, WARM, Length, Subject
 from compat.bench.transactions import ReplicatedTransactions

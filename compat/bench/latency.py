@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import subprocess
 
-from compat.bench.goals import RATES
+from compat.bench.metrics import RATES
 from compat.bench.side import RUN_TIMEOUT_S, Side
 from compat.bench.subject import Figures, Length, Subject
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import time
 
-from compat.bench.goals import PARTITION_COUNTS, RECOVERY_MB
 from compat.bench.measure import memory, open_files
+from compat.bench.metrics import PARTITION_COUNTS, RECOVERY_MB
 from compat.bench.side import FRESH, Side
 from compat.bench.subject import Figures, Length, Subject
 

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from html import escape
 from typing import Any
 
-from compat.bench.goals import METRICS
+from compat.bench.metrics import METRICS
 from klamm.kproto.release import KAFKA_VERSION
 
 _LEFT, _WIDTH, _ROW, _TOP = 330, 560, 20, 46

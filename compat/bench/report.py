@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from compat.bench.goals import METRICS, Metric
 from compat.bench.measure import Spread
+from compat.bench.metrics import METRICS, Metric
 
 Samples = Mapping[str, Mapping[str, Sequence[float]]]
 """Metric key -> "klamm" or "kafka" -> one value a round."""

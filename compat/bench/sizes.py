@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from compat.bench.goals import SIZES
+from compat.bench.metrics import SIZES
 from compat.bench.side import Side
 from compat.bench.subject import Figures, Length, Subject
 
