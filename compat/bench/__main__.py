@@ -185,7 +185,7 @@ def _report(options: argparse.Namespace, began: str, loads: dict[str, tuple[floa
             samples: Samples) -> dict[str, Any]:  # fmt: skip
     return {
         "began": began,
-        "machine": {"cores": os.cpu_count(), "python": platform.python_version(), "system": platform.platform()},
+        "machine": {"cores": os.cpu_count(), "python": platform.python_version(), "system": platform.system()},
         "rounds": options.rounds,
         "seconds": options.length.seconds,
         "load_average_before_and_after": loads,
@@ -203,9 +203,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if options.json:
         options.json.write_text(json.dumps(found, indent=1) + "\n")
         options.json.with_suffix(".svg").write_text(plot.svg(found["rows"]))
-    missed = [one["label"] for one in found["rows"] if one["reaches_goal"] is False or one["within_limit"] is False]
-    if missed:
-        print(f"\nbelow the realistic goal: {'; '.join(missed)}", file=sys.stderr)
     if found["failed"]:
         print(f"failed: {'; '.join(found['failed'])}", file=sys.stderr)
     return 1 if found["failed"] else 0

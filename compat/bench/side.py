@@ -38,6 +38,8 @@ OVERRIDES: Mapping[str, str] = {
     "log.segment.delete.delay.ms": "1000",
     "group.streams.initial.rebalance.delay.ms": "0",
     "group.share.max.size": "1000",
+    # A transaction that begins at once waits for this pause in Kafka, whose default is 20 ms.
+    "add.partitions.to.txn.retry.backoff.ms": "1",
 }
 
 

@@ -21,7 +21,7 @@ SHORT = Length(seconds=1.0, records=60_000)
 WARM = Length(seconds=3.0, records=150_000)
 
 Figures = dict[str, float]
-"""Metric key (goals.py) -> value, in the metric's unit."""
+"""Metric key (metrics.py) -> value, in the metric's unit."""
 
 
 class Subject:
