@@ -65,6 +65,7 @@ def test_another_coordinator_continues() -> None:
     assert result(lab.coordinator.summarize(KEY)) == (0, 4, 7, 3)
 
 
+@pytest.mark.settings("share.coordinator.snapshot.update.records.per.snapshot")
 @pytest.mark.parametrize("updates", [0, 3])
 def test_snapshots_after_enough_updates(updates: int) -> None:
     lab = ShareLab(share_coordinator_snapshot_update_records_per_snapshot=updates)
@@ -76,6 +77,8 @@ def test_snapshots_after_enough_updates(updates: int) -> None:
     assert lab.batches() == [(0, 6, ACKNOWLEDGED, 1)]
 
 
+@pytest.mark.settings("share.coordinator.cold.partition.snapshot.interval.ms")
+@pytest.mark.settings("share.coordinator.state.topic.prune.interval.ms")
 def test_obsolete_records_are_deleted() -> None:
     """Also if a partition without changes has its only snapshot at the begin of the log."""
     lab = ShareLab(
@@ -131,6 +134,7 @@ def test_the_state_of_deleted_topics() -> None:
     assert lab.partition.kinds() == "SSxx"
 
 
+@pytest.mark.settings("share.coordinator.load.buffer.size", "share.coordinator.state.topic.compression.codec")
 @pytest.mark.parametrize("codec", [0, 1])
 def test_how_the_log_is_read_and_written(codec: int) -> None:
     lab = ShareLab(share_coordinator_state_topic_compression_codec=codec, share_coordinator_load_buffer_size=300)
@@ -152,6 +156,7 @@ def test_how_the_log_is_read_and_written(codec: int) -> None:
     assert sizes == {300}
 
 
+@pytest.mark.settings("share.coordinator.write.timeout.ms")
 def test_writes_that_are_not_replicated_in_time() -> None:
     lab = ShareLab(share_coordinator_write_timeout_ms=700)
     lab.initialize()

@@ -23,6 +23,7 @@ def lab_with(version: int = 2, **settings: Any) -> TransactionLab:
     return TransactionLab(version, transaction_settings(BrokerConfig.load(overrides=overrides, environ={})))
 
 
+@pytest.mark.settings("transaction.abort.timed.out.transaction.cleanup.interval.ms")
 @pytest.mark.parametrize("version", [1, 2])
 @pytest.mark.parametrize("interval_ms", [1000, 20000])
 def test_open_transactions_time_out(version: int, interval_ms: int) -> None:
@@ -40,6 +41,7 @@ def test_open_transactions_time_out(version: int, interval_ms: int) -> None:
         assert lab.init_code(producer) == errors.PRODUCER_FENCED
 
 
+@pytest.mark.settings("transaction.max.timeout.ms")
 def test_the_maximum_timeout() -> None:
     lab = lab_with(transaction_max_timeout_ms=5000)
     assert lab.init_code(timeout_ms=5000) == errors.NONE
@@ -57,6 +59,7 @@ def test_two_phase_commit() -> None:
     assert lab.coordinator.describe("x").transaction_timeout_ms == 2147483647
 
 
+@pytest.mark.settings("transaction.remove.expired.transaction.cleanup.interval.ms", "transactional.id.expiration.ms")
 def test_idle_ids_expire() -> None:
     lab = lab_with(
         transactional_id_expiration_ms=10 * DAY_MS,
@@ -75,6 +78,7 @@ def test_idle_ids_expire() -> None:
     assert lab.coordinator.describe("idle").error_code == errors.TRANSACTIONAL_ID_NOT_FOUND
 
 
+@pytest.mark.settings("transaction.state.log.load.buffer.size")
 def test_the_log_is_read_in_pieces() -> None:
     lab = lab_with(transaction_state_log_load_buffer_size=300)
     for n in range(50):

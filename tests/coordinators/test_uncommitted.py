@@ -92,6 +92,7 @@ async def test_stable_offsets_wait_for_earlier_commits(lab: GroupLab) -> None:
     assert fetched.result().topics["t"][0].offset == 7
 
 
+@pytest.mark.settings("offsets.commit.timeout.ms")
 async def test_no_response_waits_longer_than_offsets_commit_timeout_ms(lab: GroupLab) -> None:
     member = lab.member()
     member.join()

@@ -21,6 +21,7 @@ def sources(tmp_path: Path, text: str, environ: dict[str, str] | None = None, *o
     return dict(plan_cluster(spec, environ or {}).nodes[0].config().static)
 
 
+@pytest.mark.settings("config.providers")
 def test_each_provider(tmp_path: Path) -> None:
     (tmp_path / "secrets").write_text("partitions=7\n")
     (tmp_path / "hours").write_text("5")

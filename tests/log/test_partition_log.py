@@ -298,6 +298,7 @@ def test_a_follower_accepts_gaps_from_compaction(lab: Any) -> None:
     assert offsets(log.read(10, 1000).data) == [(15, 20)]
 
 
+@pytest.mark.settings("max.message.bytes", of="topic")
 def test_live_change_of_the_configuration(lab: Any) -> None:
     log = lab.open()
     lab.append(log, lab.batch(size=1000))

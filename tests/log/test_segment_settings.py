@@ -10,6 +10,7 @@ from klamm.log.log_config import LogConfig
 from klamm.runtime.io_thread import DeferredIo
 
 
+@pytest.mark.settings("index.interval.bytes", "segment.index.bytes", of="topic")
 def test_index_settings_are_those_at_the_begin_of_a_segment(lab: Any) -> None:
     log = lab.open()
     lab.append(log)
@@ -27,6 +28,7 @@ def test_index_settings_are_those_at_the_begin_of_a_segment(lab: Any) -> None:
     assert len(log.active_segment.offset_index) == 9
 
 
+@pytest.mark.settings("preallocate", of="topic")
 def test_space_is_preallocated_for_every_new_segment_and_given_back_when_it_is_sealed(lab: Any) -> None:
     log = lab.open({"preallocate": "true", "segment.bytes": 5000})
     first = log.active_segment.path
@@ -60,6 +62,7 @@ def test_a_power_cut_undoes_the_trim_of_a_synced_segment(lab: Any) -> None:
     assert again.log_end_offset == 2
 
 
+@pytest.mark.settings("segment.bytes", of="topic")
 def test_deleted_records_never_take_the_active_segment_along(lab: Any) -> None:
     log = lab.open({"segment.bytes": 300})
     for _ in range(5):

@@ -74,11 +74,13 @@ def test_refused(lab: Any, case: str, policy: str) -> None:
     assert lab.append(log).base_offset == 0
 
 
+@pytest.mark.settings("internal.segment.bytes", of="topic")
 def test_larger_than_a_segment(lab: Any) -> None:
     log = lab.open({"internal.segment.bytes": 1000})
     assert refusal(lab, log, lab.batch(size=1000)).code == errors.RECORD_LIST_TOO_LARGE
 
 
+@pytest.mark.settings("max.decompressed.message.bytes", of="topic")
 def test_the_size_of_a_decompressed_record(lab: Any) -> None:
     """The limit is for each record, and only for compressed batches. The body of these records has 8 more bytes."""
     log = lab.open({"max.decompressed.message.bytes": 1000})
@@ -102,6 +104,7 @@ def test_the_edge_of_the_future_is_allowed(lab: Any) -> None:
     assert log.log_end_offset == 2
 
 
+@pytest.mark.settings("message.timestamp.before.max.ms", of="topic")
 def test_timestamp_before(lab: Any) -> None:
     log = lab.open({"message.timestamp.before.max.ms": 1000})
     now = lab.clock.time_ms()
@@ -131,6 +134,7 @@ def test_a_wrong_timestamp_decides_the_code(lab: Any) -> None:
     assert [index for index, _ in error.record_errors] == [0, 1]
 
 
+@pytest.mark.settings("message.timestamp.type", of="topic")
 @pytest.mark.parametrize("codec", range(5))
 def test_log_append_time(lab: Any, codec: int) -> None:
     log = lab.open({"message.timestamp.type": "LogAppendTime"})
@@ -158,6 +162,7 @@ def test_claimed_log_append_time_is_undone_on_a_topic_with_create_time(lab: Any)
     assert not batch.is_log_append_time
 
 
+@pytest.mark.settings("compression.type", of="topic")
 @pytest.mark.parametrize("target", ["uncompressed", "gzip", "snappy", "lz4", "zstd", "producer"])
 @pytest.mark.parametrize("codec", range(5))
 def test_compression_type(lab: Any, target: str, codec: int) -> None:

@@ -23,7 +23,7 @@ from tests.release.corpora import store, tables
 
 COPIED = (
     "pyproject.toml", "klamm/kproto", "klamm/metadata/features.py", "klamm/server/config/tables",
-    "klamm/server/config/docs", "klamm/server/network/api_table.py",
+    "klamm/server/config/manual", "klamm/server/network/api_table.py",
 )  # fmt: skip
 Change = Callable[[dict[str, Any]], None]
 
@@ -248,7 +248,7 @@ def test_settings(written: Any) -> None:
     left, read = written(change)
     assert left == [
         "check the values of new.rule as Kafka does (Odd), in klamm/server/config/keys.py",
-        "add to klamm/server/config/docs/topic.py and effects/: retention.of.keys.ms, new.rule",
+        "add to klamm/server/config/manual/resources.py: retention.of.keys.ms, new.rule",
     ]
     names: dict[str, Any] = {}
     exec(read("server/config/tables/topic.py"), names)

@@ -89,6 +89,7 @@ async def test_registration_times_out() -> None:
     assert 59_000 <= controller.clock.now_ms <= 61_000
 
 
+@pytest.mark.settings("controlled.shutdown.enable")
 @pytest.mark.parametrize("is_enabled", [True, False])
 async def test_a_controlled_shutdown_can_be_disabled(is_enabled: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     asked = []

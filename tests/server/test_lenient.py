@@ -33,6 +33,7 @@ def test_only_the_test_profile_has_it(profile, is_lenient):
     assert BrokerConfig.load(profile=profile).bool("klamm.lenient") is is_lenient
 
 
+@pytest.mark.settings("klamm.lenient")
 def test_first_requests():
     async def codes(world):
         topics = await world.ask(fit(MetadataRequest, 12, topics=[{"name": "t"}], allow_auto_topic_creation=True), 12)

@@ -77,6 +77,7 @@ def test_reset_empties_it() -> None:
         round_trip(cluster.bootstrap_servers, "t")
 
 
+@pytest.mark.settings("auto.create.topics.enable")
 def test_settings_are_kafkas() -> None:
     with Cluster(config={"num.partitions": "4", "auto.create.topics.enable": "true"}) as cluster:
         producer = KafkaProducer(bootstrap_servers=cluster.bootstrap_servers)

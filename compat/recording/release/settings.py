@@ -16,12 +16,12 @@ from klamm.server.config import keys
 from klamm.server.config.keys import ConfigKey, OneOf, Range, Valid
 
 _TABLES: Final[Mapping[str, str]] = {
-    "broker": "broker_*.py",
+    "broker": "broker.py",
     "topic": "topic.py",
     "group": "group.py",
     "client-metrics": "client_metrics.py",
 }
-"""Kind of settings -> the modules with its tables. Quotas are in one module, by name."""
+"""Kind of settings -> the module with its table. Quotas are in one module, by name."""
 _GROUPED_FROM: Final = 100_000
 """Numbers from here on have an underscore in front of each three digits."""
 _FIELDS: Final = ("type", "default", "importance", "update_mode", "internal", "synonyms")
@@ -38,17 +38,16 @@ def write(root: Path, table: Mapping[str, Any]) -> Iterator[Path | str]:
     """Bring the rows to the settings of a release; gives changed files, and what is left to do."""
     config = root / "klamm/server/config"
     sources = {path.name: Source(path) for path in sorted((config / "tables").glob("*.py"))}
-    kinds = [(table[kind], pattern) for kind, pattern in _TABLES.items()]
+    kinds = [(table[kind], module) for kind, module in _TABLES.items()]
     kinds += [(rows, "quotas.py") for rows in table["quota"].values()]
-    for settings, pattern in kinds:
-        rows = {
-            row.key.name: row for name, source in sources.items() if Path(name).match(pattern) for row in _rows(source)
-        }
+    for settings, module in kinds:
+        rows = {row.key.name: row for row in _rows(sources[module])}
         for setting in settings:
             yield from _merge(rows, setting)
-        documented = "".join(path.read_text(encoding="utf-8") for path in (config / "docs").glob(pattern))
+        manuals = ("broker.py", "security.py") if module == "broker.py" else ("resources.py",)
+        documented = "".join((config / "manual" / name).read_text(encoding="utf-8") for name in manuals)
         if missing := [setting["name"] for setting in settings if f'"{setting["name"]}":' not in documented]:
-            yield f"add to klamm/server/config/docs/{pattern} and effects/: {', '.join(missing)}"
+            yield f"add to klamm/server/config/manual/{manuals[0]}: {', '.join(missing)}"
     for source in sources.values():
         if source.save():
             import_used(source.path, keys)

@@ -1,6 +1,6 @@
-"""All configuration keys by kind and name, with their documentation.
+"""All configuration keys by kind and name.
 
-Tables and documentation are imported when first used, which keeps the start of a broker short.
+The tables are imported when first used, which keeps the start of a broker short.
 """
 
 from __future__ import annotations
@@ -55,11 +55,6 @@ def definitions(kind: Kind) -> Mapping[str, ConfigKey]:
     return MappingProxyType({key.name: key for key in _tables(kind)})
 
 
-def documentation(kind: Kind, name: str) -> str:
-    """One sentence about the key. Raises KeyError."""
-    return _documentation(kind)[name]
-
-
 def parse(kind: Kind, name: str, text: str) -> Value:
     """Parse and check `text`. Raises ConfigError, and UnknownConfigError for an unknown key."""
     key = definitions(kind).get(name)
@@ -104,7 +99,9 @@ def is_dynamic(name: str) -> bool:
 
 def _tables(kind: Kind) -> Iterable[ConfigKey]:
     if kind == BROKER:
-        return _broker_tables()
+        from klamm.server.config.tables.broker import BROKER_KEYS
+
+        return BROKER_KEYS
     if kind == TOPIC:
         from klamm.server.config.tables.topic import TOPIC_KEYS
 
@@ -125,76 +122,3 @@ def _tables(kind: Kind) -> Iterable[ConfigKey]:
         USER_QUOTA: quotas.CLIENT_QUOTA_KEYS + quotas.SCRAM_KEYS,
         IP_QUOTA: quotas.IP_QUOTA_KEYS,
     }[kind]
-
-
-def _broker_tables() -> Iterable[ConfigKey]:
-    from klamm.server.config.tables.broker_groups import GROUPS_KEYS
-    from klamm.server.config.tables.broker_log import LOG_KEYS
-    from klamm.server.config.tables.broker_metrics import METRICS_KEYS
-    from klamm.server.config.tables.broker_network import NETWORK_KEYS
-    from klamm.server.config.tables.broker_node import NODE_KEYS
-    from klamm.server.config.tables.broker_remote import REMOTE_KEYS
-    from klamm.server.config.tables.broker_replication import REPLICATION_KEYS
-    from klamm.server.config.tables.broker_security import SECURITY_KEYS
-    from klamm.server.config.tables.broker_share import SHARE_KEYS
-    from klamm.server.config.tables.broker_transactions import TRANSACTIONS_KEYS
-
-    return (
-        *NODE_KEYS,
-        *NETWORK_KEYS,
-        *LOG_KEYS,
-        *REPLICATION_KEYS,
-        *GROUPS_KEYS,
-        *SHARE_KEYS,
-        *TRANSACTIONS_KEYS,
-        *SECURITY_KEYS,
-        *REMOTE_KEYS,
-        *METRICS_KEYS,
-    )
-
-
-@cache
-def _documentation(kind: Kind) -> Mapping[str, str]:
-    if kind == BROKER:
-        return _broker_documentation()
-    if kind == TOPIC:
-        from klamm.server.config.docs.topic import TOPIC_DOCS
-
-        return TOPIC_DOCS
-    if kind == GROUP:
-        from klamm.server.config.docs.group import GROUP_DOCS
-
-        return GROUP_DOCS
-    if kind == CLIENT_METRICS:
-        from klamm.server.config.docs.client_metrics import CLIENT_METRICS_DOCS
-
-        return CLIENT_METRICS_DOCS
-    from klamm.server.config.docs.quotas import QUOTA_DOCS
-
-    return {name: QUOTA_DOCS[name] for name in definitions(kind)}
-
-
-def _broker_documentation() -> Mapping[str, str]:
-    from klamm.server.config.docs.broker_groups import GROUPS_DOCS
-    from klamm.server.config.docs.broker_log import LOG_DOCS
-    from klamm.server.config.docs.broker_metrics import METRICS_DOCS
-    from klamm.server.config.docs.broker_network import NETWORK_DOCS
-    from klamm.server.config.docs.broker_node import NODE_DOCS
-    from klamm.server.config.docs.broker_remote import REMOTE_DOCS
-    from klamm.server.config.docs.broker_replication import REPLICATION_DOCS
-    from klamm.server.config.docs.broker_security import SECURITY_DOCS
-    from klamm.server.config.docs.broker_share import SHARE_DOCS
-    from klamm.server.config.docs.broker_transactions import TRANSACTIONS_DOCS
-
-    return (
-        NODE_DOCS
-        | NETWORK_DOCS
-        | LOG_DOCS
-        | REPLICATION_DOCS
-        | GROUPS_DOCS
-        | SHARE_DOCS
-        | TRANSACTIONS_DOCS
-        | SECURITY_DOCS
-        | REMOTE_DOCS
-        | METRICS_DOCS
-    )

@@ -241,8 +241,8 @@ def _default_text(key: ConfigKey) -> str | None:
 
 def documentation_of(kind: Kind, name: str) -> str | None:
     """The text for include_documentation, None for a name that Kafka does not define."""
-    from klamm.server.config.definitions import documentation
+    from klamm.server.config.manual.lookup import rows
 
     if kind == BROKER and name not in definitions(BROKER):
         return None
-    return documentation(kind, name)
+    return rows(kind)[name].sentence

@@ -1,6 +1,6 @@
 """Warnings about settings without effect: one line for each reason, at the start and after a change.
 
-Default values cause no warning. The tables of effects are only imported when there is something to look up.
+Default values cause no warning. The rows of `manual/` are only imported when there is something to look up.
 """
 
 from __future__ import annotations
@@ -58,12 +58,12 @@ def warnings(settings: Mapping[str, str]) -> Iterator[str]:
 
 def _without_effect(kind: Kind, names: Iterable[str]) -> Iterator[str]:
     """A sentence for each reason why settings with values other than the default have no effect."""
-    from klamm.server.config.effects.effect import EFFECTIVE
-    from klamm.server.config.effects.lookup import effect_of
+    from klamm.server.config.manual.lookup import row_of
+    from klamm.server.config.manual.row import EFFECTIVE
 
     reasons: dict[str, list[str]] = {}
     for name in names:
-        effect = effect_of(kind, name)
+        effect = row_of(kind, name)
         if effect is not None and effect.state != EFFECTIVE:
             reasons.setdefault(effect.reason, []).append(name)
     for reason, idle in reasons.items():
@@ -91,8 +91,8 @@ def warn_of_change(kind: Kind, resource: str, changes: Mapping[str, str | None])
 
     `resource` names the topic, group, broker or quota entity.
     """
-    from klamm.server.config.effects.effect import EFFECTIVE
-    from klamm.server.config.effects.lookup import effect_of
+    from klamm.server.config.manual.lookup import row_of
+    from klamm.server.config.manual.row import EFFECTIVE
 
     texts = {name: text for name, text in changes.items() if text is not None and not _is_default(kind, name, text)}
     where = f"{kind} {resource}" if resource else f"all {kind}s"
@@ -100,7 +100,7 @@ def warn_of_change(kind: Kind, resource: str, changes: Mapping[str, str | None])
         log.warning("settings of %s: %s", where, sentence)
     if kind == BROKER:
         for name in texts:
-            effect = effect_of(kind, name)
+            effect = row_of(kind, name)
             if effect is None or effect.state != EFFECTIVE or effect.is_live:
                 continue
             if security_key(name):

@@ -8,10 +8,10 @@ from textwrap import fill
 from typing import Final
 
 from klamm.server.config import definitions as defs
-from klamm.server.config.definitions import Kind, definitions, documentation
-from klamm.server.config.effects.effect import EFFECTIVE, NO_EFFECT, Effect
-from klamm.server.config.effects.lookup import effects
+from klamm.server.config.definitions import Kind, definitions
 from klamm.server.config.keys import INT_MAX, LONG_MAX, ConfigKey, Required
+from klamm.server.config.manual.lookup import rows
+from klamm.server.config.manual.row import EFFECTIVE, NO_EFFECT, Row
 from klamm.server.config.values import render
 
 _INTRODUCTION: Final = """\
@@ -69,14 +69,14 @@ def page() -> str:
 
 
 def _nodes() -> Iterator[str]:
-    keys, table = definitions(defs.BROKER), effects(defs.BROKER)
+    keys, table = definitions(defs.BROKER), rows(defs.BROKER)
     by_heading: dict[str, list[str]] = {heading: [] for heading in (*_GROUPS, _OTHERS)}
     for name in sorted(keys):
         heading = next((each for each, starts in _GROUPS.items() if name.startswith(tuple(starts.split()))), _OTHERS)
         by_heading[heading].append(name)
     for heading, names in by_heading.items():
         yield f"\n## {heading}\n"
-        yield from _tables(defs.BROKER, names, keys, table)
+        yield from _tables(names, keys, table)
 
 
 def _resources() -> Iterator[str]:
@@ -85,17 +85,17 @@ def _resources() -> Iterator[str]:
         if sentence:
             yield f"\n{sentence}\n"
         for kind in kinds:
-            yield from _tables(kind, sorted(definitions(kind)), definitions(kind), effects(kind))
+            yield from _tables(sorted(definitions(kind)), definitions(kind), rows(kind))
 
 
-def _tables(kind: Kind, names: list[str], keys: Mapping[str, ConfigKey], table: Mapping[str, Effect]) -> Iterator[str]:
+def _tables(names: list[str], keys: Mapping[str, ConfigKey], table: Mapping[str, Row]) -> Iterator[str]:
     """A table of effective settings, then lists of the others by reason."""
     working = [name for name in names if table[name].state == EFFECTIVE]
     if working:
         yield "\n| setting | default | description | live |\n| --- | --- | --- | --- |\n"
     for name in working:
         effect = table[name]
-        sentence = documentation(kind, name) + (f" In klamm, {effect.reason}." if effect.reason else "")
+        sentence = effect.sentence + (f" In klamm, {effect.reason}." if effect.reason else "")
         yield f"| `{name}` | {_default(keys[name])} | {_cell(sentence)} | {'yes' if effect.is_live else ''} |\n"
     reasons: dict[tuple[str, str], list[str]] = {}
     for name in names:

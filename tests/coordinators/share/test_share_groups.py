@@ -57,6 +57,7 @@ async def test_a_refused_initialization_is_repeated() -> None:
     assert len(lab.states.requests) == 2
 
 
+@pytest.mark.settings("group.share.initialize.retry.interval.ms")
 async def test_an_initialization_without_a_response_is_repeated() -> None:
     overrides = {"group.share.initialize.retry.interval.ms": "20000"}
     lab = ShareGroupLab(group_settings(BrokerConfig.load(overrides=overrides, environ={})), t=1)

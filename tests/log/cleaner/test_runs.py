@@ -232,6 +232,7 @@ def test_many_logs_are_checked_in_steps(lab: Lab, monkeypatch: pytest.MonkeyPatc
     assert sum(checks) < 60 * 15, "all logs are not checked again for each that is cleaned"
 
 
+@pytest.mark.settings("min.cleanable.dirty.ratio", of="topic")
 @pytest.mark.parametrize(
     ("ratio", "clean_to", "due"),
     [(0.5, None, True), (1.0, None, False), (0.0, 15, False), (0.49, 8, True), (0.51, 8, False), (0.0, 12, True)],
@@ -245,6 +246,7 @@ def test_the_dirty_ratio(cleaning: Cleaning, ratio: float, clean_to: int | None,
     assert is_due(log, dirt) == due
 
 
+@pytest.mark.settings("min.compaction.lag.ms", of="topic")
 def test_limits_of_what_is_cleaned(cleaning: Cleaning) -> None:
     log = cleaning.log(**{"min.compaction.lag.ms": 500})
     cleaning.write(log, "a" * 9)
@@ -279,6 +281,7 @@ def test_a_clean_offset_outside_the_log_is_ignored(
     assert dirt is not None and dirt.first_dirty_offset == first_dirty
 
 
+@pytest.mark.settings("max.compaction.lag.ms", of="topic")
 def test_max_compaction_lag_forces(cleaning: Cleaning) -> None:
     log = cleaning.log(**{"min.cleanable.dirty.ratio": 1, "max.compaction.lag.ms": 5000})
     cleaning.write(log, "aaaaaaaa")
@@ -293,6 +296,7 @@ def test_max_compaction_lag_forces(cleaning: Cleaning) -> None:
     assert log.active_segment.base_offset > base_offset
 
 
+@pytest.mark.settings("cleanup.policy", of="topic")
 def test_policy_changes_live(cleaning: Cleaning) -> None:
     log = cleaning.log(**{"cleanup.policy": "delete"})
     cleaning.write(log, "abcabcabcabcxyz")

@@ -301,7 +301,7 @@ def test_a_start_imports_no_documentation() -> None:
         "import sys\n"
         "from klamm.server.config.broker_config import BrokerConfig\n"
         "BrokerConfig.load(profile='test', overrides={'num.partitions': '3'})\n"
-        "loaded = [name for name in sys.modules if name.startswith('klamm.server.config.docs')]\n"
+        "loaded = [name for name in sys.modules if name.startswith('klamm.server.config.manual')]\n"
         "assert not loaded, loaded\n"
         "assert 'difflib' not in sys.modules\n"
     )

@@ -27,6 +27,7 @@ def partition(world: World, name: str = "t", index: int = 0) -> PartitionRegistr
     return world.image.topics.by_name[name].partitions[index]
 
 
+@pytest.mark.settings("broker.id", "broker.rack", "node.id", "process.roles")
 def test_identity_of_a_node() -> None:
     async def story(world: World) -> Any:
         broker = world.image.cluster.brokers[7]
@@ -36,6 +37,7 @@ def test_identity_of_a_node() -> None:
     assert run(story, None, TWO, own) == (7, "a", [1, 7], {"broker"})
 
 
+@pytest.mark.settings("broker.heartbeat.interval.ms")
 def test_heartbeats() -> None:
     async def story(world: World) -> int:
         since_ms = world.now_ms
@@ -48,6 +50,7 @@ def test_heartbeats() -> None:
     assert counts[1] == pytest.approx(5, abs=1)
 
 
+@pytest.mark.settings("broker.session.timeout.ms")
 def test_a_session_ends() -> None:
     async def story(world: World) -> float:
         world.cluster.machines[2].cut_power()
@@ -58,6 +61,7 @@ def test_a_session_ends() -> None:
     assert 8000 < took_ms[1] < 12_000
 
 
+@pytest.mark.settings("initial.broker.registration.timeout.ms")
 def test_how_long_a_broker_tries_to_register() -> None:
     """The controller refuses the registration until the session of the killed broker has expired."""
 
@@ -76,6 +80,7 @@ def test_how_long_a_broker_tries_to_register() -> None:
     assert run(story, {**session, name: "60000"}, TWO) is None
 
 
+@pytest.mark.settings("controller.socket.timeout.ms")
 def test_the_timeout_of_requests_to_the_controller() -> None:
     async def story(world: World) -> float:
         world.cluster.machines[1].freeze()
@@ -89,6 +94,7 @@ def test_the_timeout_of_requests_to_the_controller() -> None:
     assert took_ms == [pytest.approx(1000, abs=300), pytest.approx(5000, abs=300)]
 
 
+@pytest.mark.settings("default.replication.factor", "num.partitions")
 def test_defaults_of_new_topics() -> None:
     async def story(world: World) -> tuple[int, int]:
         row = CreateTopicsRequest.CreatableTopic(name="t", num_partitions=-1, replication_factor=-1)
@@ -124,6 +130,13 @@ INTERNAL_SETTINGS = {
 }
 
 
+@pytest.mark.settings("offsets.topic.num.partitions", "offsets.topic.replication.factor")
+@pytest.mark.settings("offsets.topic.segment.bytes")
+@pytest.mark.settings("share.coordinator.state.topic.min.isr", "share.coordinator.state.topic.num.partitions")
+@pytest.mark.settings("share.coordinator.state.topic.replication.factor")
+@pytest.mark.settings("share.coordinator.state.topic.segment.bytes", "transaction.state.log.min.isr")
+@pytest.mark.settings("transaction.state.log.num.partitions")
+@pytest.mark.settings("transaction.state.log.replication.factor", "transaction.state.log.segment.bytes")
 @pytest.mark.parametrize(("topic", "prefix", "configs"), INTERNAL)
 def test_internal_topics(topic: str, prefix: str, configs: dict[str, str]) -> None:
     async def story(world: World) -> Any:
@@ -137,6 +150,7 @@ def test_internal_topics(topic: str, prefix: str, configs: dict[str, str]) -> No
     assert configs.items() <= found.items()
 
 
+@pytest.mark.settings("auto.leader.rebalance.enable", "leader.imbalance.check.interval.seconds")
 @pytest.mark.parametrize(("is_on", "seconds"), [("true", 10), ("true", 30), ("false", 10)])
 def test_leadership_returns_to_preferred_leaders(is_on: str, seconds: int) -> None:
     async def story(world: World) -> float:
@@ -158,6 +172,8 @@ def test_leadership_returns_to_preferred_leaders(is_on: str, seconds: int) -> No
         assert took_ms >= 35_000
 
 
+@pytest.mark.settings("unclean.leader.election.enable", "unclean.leader.election.interval.ms")
+@pytest.mark.settings("unclean.leader.election.enable", of="topic")
 @pytest.mark.parametrize("interval_ms", [3000, 20_000])
 def test_unclean_elections(interval_ms: int) -> None:
     """Without in-sync replicas, another replica is elected at the next check after it is allowed."""
@@ -191,6 +207,8 @@ FETCHES = {
 }
 
 
+@pytest.mark.settings("replica.fetch.max.bytes", "replica.fetch.min.bytes")
+@pytest.mark.settings("replica.fetch.response.max.bytes", "replica.fetch.wait.max.ms")
 def test_fetches_of_followers() -> None:
     async def story(world: World) -> Any:
         await world.create_topic("t", 1, 2)
@@ -208,6 +226,7 @@ def test_fetches_of_followers() -> None:
     assert partition_max_bytes == 4321
 
 
+@pytest.mark.settings("replica.socket.timeout.ms")
 @pytest.mark.parametrize("wait_ms", [1000, 20_000])
 def test_fetches_to_a_frozen_leader_time_out(wait_ms: int) -> None:
     async def story(world: World) -> int:
@@ -223,6 +242,7 @@ def test_fetches_to_a_frozen_leader_time_out(wait_ms: int) -> None:
     assert asked > 3 if wait_ms == 1000 else asked <= 1
 
 
+@pytest.mark.settings("replica.fetch.backoff.ms")
 @pytest.mark.parametrize("backoff_ms", [200, 5000])
 def test_followers_wait_after_a_failed_fetch(backoff_ms: int) -> None:
     async def story(world: World) -> int:
@@ -237,6 +257,7 @@ def test_followers_wait_after_a_failed_fetch(backoff_ms: int) -> None:
     assert attempts > 20 if backoff_ms == 200 else 0 < attempts < 5
 
 
+@pytest.mark.settings("replica.lag.time.max.ms")
 @pytest.mark.parametrize("lag_ms", [2000, 10_000])
 def test_how_long_a_follower_may_lag(lag_ms: int) -> None:
     async def story(world: World) -> float:
@@ -251,6 +272,7 @@ def test_how_long_a_follower_may_lag(lag_ms: int) -> None:
     assert lag_ms * 0.7 < took_ms <= lag_ms * 1.5 + 100
 
 
+@pytest.mark.settings("replica.selector.class")
 @pytest.mark.parametrize("selector", ["org.apache.kafka.common.replica.RackAwareReplicaSelector", None])
 def test_consumers_read_in_their_rack(selector: str | None) -> None:
     async def story(world: World) -> int:
@@ -268,6 +290,9 @@ def test_consumers_read_in_their_rack(selector: str | None) -> None:
     assert found == (-1 if selector is None else 2)
 
 
+@pytest.mark.settings("alter.log.dirs.replication.quota.window.num")
+@pytest.mark.settings("alter.log.dirs.replication.quota.window.size.seconds")
+@pytest.mark.settings("replication.quota.window.num", "replication.quota.window.size.seconds")
 @pytest.mark.parametrize(
     ("prefix", "quota"),
     [("replication.quota", "leader_quota"), ("alter.log.dirs.replication.quota", "moving_quota")],

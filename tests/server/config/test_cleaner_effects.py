@@ -33,6 +33,7 @@ def test_backoff_of_the_cleaner(backoff_ms: int) -> None:
     assert backoff_ms == 1000 or took_ms > 5000
 
 
+@pytest.mark.settings("log.cleaner.enable")
 def test_without_a_cleaner() -> None:
     settings = {"log.cleaner.enable": "false", "log.cleaner.backoff.ms": "1000"}
     assert run(lambda world: _until_compacted(world, 5000), settings) is None
@@ -49,6 +50,8 @@ LIVE: dict[str, tuple[str, str, object]] = {
 """Setting: a value, and the resulting setting of the running cleaner."""
 
 
+@pytest.mark.settings("log.cleaner.backoff.ms", "log.cleaner.dedupe.buffer.size", "log.cleaner.io.buffer.load.factor")
+@pytest.mark.settings("log.cleaner.io.buffer.size", "log.cleaner.io.max.bytes.per.second", "log.cleaner.threads")
 def test_the_cleaner_follows_its_settings() -> None:
     async def story(world: World) -> Any:
         for name, (text, _, _) in LIVE.items():
@@ -60,6 +63,7 @@ def test_the_cleaner_follows_its_settings() -> None:
     assert run(story) == {name: value for name, (_, _, value) in LIVE.items()}
 
 
+@pytest.mark.settings("delete.retention.ms", of="topic")
 @pytest.mark.parametrize(("retention_ms", "left"), [("1000", 0), ("60000", 1)])
 def test_how_long_a_tombstone_stays(retention_ms: str, left: int) -> None:
     async def story(world: World) -> int:

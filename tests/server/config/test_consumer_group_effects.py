@@ -51,6 +51,7 @@ GROUP = 32
 """The type of the config resource."""
 
 
+@pytest.mark.settings("group.consumer.session.timeout.ms")
 @pytest.mark.parametrize("timeout_ms", [45000, 50000])
 def test_the_session_timeout(timeout_ms: int) -> None:
     async def story(world: World) -> float:
@@ -60,6 +61,7 @@ def test_the_session_timeout(timeout_ms: int) -> None:
     assert timeout_ms <= run(story, {"group.consumer.session.timeout.ms": str(timeout_ms)}) <= timeout_ms + 1000
 
 
+@pytest.mark.settings("consumer.heartbeat.interval.ms", "consumer.session.timeout.ms", of="group")
 def test_the_settings_of_a_group() -> None:
     async def story(world: World) -> tuple[int, float]:
         await ready(world)
@@ -73,6 +75,10 @@ def test_the_settings_of_a_group() -> None:
     assert 48000 <= took_ms <= 49000
 
 
+@pytest.mark.settings("group.consumer.max.assignment.interval.ms")
+@pytest.mark.settings("group.consumer.max.heartbeat.interval.ms", "group.consumer.max.session.timeout.ms")
+@pytest.mark.settings("group.consumer.min.assignment.interval.ms")
+@pytest.mark.settings("group.consumer.min.heartbeat.interval.ms", "group.consumer.min.session.timeout.ms")
 @pytest.mark.parametrize(
     ("limit", "value", "expected"),
     [
@@ -92,6 +98,7 @@ def test_limits_for_groups(limit: str, value: int, expected: int) -> None:
     assert group_values(layers)[name] == expected
 
 
+@pytest.mark.settings("group.consumer.heartbeat.interval.ms")
 def test_the_heartbeat_interval() -> None:
     async def story(world: World) -> int:
         await ready(world)
@@ -111,6 +118,7 @@ async def assignment_ms(world: World) -> float:
     return world.now_ms - since_ms
 
 
+@pytest.mark.settings("group.consumer.assignment.interval.ms")
 @pytest.mark.parametrize("interval_ms", [0, 3000])
 def test_the_assignment_interval(interval_ms: int) -> None:
     async def story(world: World) -> float:
@@ -121,6 +129,7 @@ def test_the_assignment_interval(interval_ms: int) -> None:
     assert interval_ms <= run(story) < interval_ms + 300
 
 
+@pytest.mark.settings("consumer.assignment.interval.ms", of="group")
 def test_the_assignment_interval_of_a_group() -> None:
     async def story(world: World) -> float:
         await ready(world)
@@ -130,6 +139,7 @@ def test_the_assignment_interval_of_a_group() -> None:
     assert 4000 <= run(story) < 4300
 
 
+@pytest.mark.settings("group.consumer.max.size")
 @pytest.mark.parametrize(("size", "code"), [("1", errors.GROUP_MAX_SIZE_REACHED), ("2", errors.NONE)])
 def test_the_size_of_a_group(size: str, code: int) -> None:
     async def story(world: World) -> int:
@@ -140,6 +150,7 @@ def test_the_size_of_a_group(size: str, code: int) -> None:
     assert run(story, {"group.consumer.max.size": size}) == code
 
 
+@pytest.mark.settings("group.consumer.assignors")
 @pytest.mark.parametrize(
     ("assignors", "name"),
     [("range,uniform", "range"), ("org.apache.kafka.coordinator.group.assignor.UniformAssignor", "uniform")],
@@ -161,6 +172,7 @@ def test_an_assignor_that_is_not_available() -> None:
         BrokerConfig.load(overrides={"group.consumer.assignors": "uniform,com.example.Mine"}, environ={})
 
 
+@pytest.mark.settings("group.consumer.migration.policy")
 @pytest.mark.parametrize(
     ("policy", "upgrade", "downgrade"),
     [
@@ -187,6 +199,7 @@ def test_migration(policy: str, upgrade: int, downgrade: str | None) -> None:
     assert run(story, settings) == (upgrade, downgrade)
 
 
+@pytest.mark.settings("group.coordinator.rebalance.protocols")
 def test_rebalance_protocols() -> None:
     async def story(world: World) -> int:
         await ready(world)
@@ -195,6 +208,7 @@ def test_rebalance_protocols() -> None:
     assert run(story, {"group.coordinator.rebalance.protocols": "classic"}) == errors.UNSUPPORTED_VERSION
 
 
+@pytest.mark.settings("group.consumer.regex.refresh.interval.ms")
 @pytest.mark.parametrize("interval_ms", [20000, 30000])
 def test_how_often_patterns_are_matched(interval_ms: int) -> None:
     async def story(world: World) -> float:

@@ -5,17 +5,15 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable
-from importlib import import_module
 from pathlib import Path
-from pkgutil import iter_modules
 from typing import Any
 
 import pytest
 
 from klamm.server.config import definitions as defs
-from klamm.server.config import docs
 from klamm.server.config.definitions import Kind
 from klamm.server.config.keys import LIST, PASSWORD, READ_ONLY, REQUIRED
+from klamm.server.config.manual.lookup import rows
 from klamm.server.config.values import BITS, ConfigError, parse, render
 
 DATA: dict[str, Any] = json.loads((Path(__file__).parents[2] / "data" / "configs.json").read_text())
@@ -145,31 +143,10 @@ def test_nonsense_is_refused(kind: Kind, row: dict[str, Any]) -> None:
 
 @keys_where()
 def test_documented_in_a_sentence(kind: Kind, row: dict[str, Any]) -> None:
-    text = defs.documentation(kind, row["name"])
+    text = rows(kind)[row["name"]].sentence
     assert text[0].isupper() or text.startswith("min.insync.replicas")
     assert text.endswith(".")
     assert len(text) < 200
-
-
-DOCUMENTED: dict[str, tuple[Kind, ...]] = {
-    "broker": ("broker",),
-    "topic": ("topic",),
-    "group": ("group",),
-    "client_metrics": ("client-metrics",),
-    "quotas": ("broker-quota", "client-quota", "user-quota", "ip-quota"),
-}
-"""The kinds of the settings in each module of `docs`, by the beginning of its name."""
-
-
-@pytest.mark.parametrize("module", [module.name for module in iter_modules(docs.__path__)])
-def test_no_documentation_without_a_key(module: str) -> None:
-    tables = [
-        table for name, table in vars(import_module(f"{docs.__name__}.{module}")).items() if name.endswith("DOCS")
-    ]
-    assert tables
-    kinds = next(kinds for start, kinds in DOCUMENTED.items() if module.startswith(start))
-    known = {name for kind in kinds for name in defs.definitions(kind)}
-    assert {name for table in tables for name in table} <= known
 
 
 def test_dynamic_keys_are_kafkas() -> None:

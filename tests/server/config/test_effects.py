@@ -1,9 +1,8 @@
-"""The tables of effects: every setting has a row, and every effective one has a test."""
+"""The manual of settings: every setting has a row, and every effective one has a test."""
 
 from __future__ import annotations
 
-import ast
-from collections.abc import Iterator
+import re
 from functools import cache
 from pathlib import Path
 
@@ -11,10 +10,8 @@ import pytest
 
 from klamm.server.config import definitions as defs
 from klamm.server.config.definitions import Kind
-from klamm.server.config.effects import lookup as table
-from klamm.server.config.effects import resources
-from klamm.server.config.effects.broker import BROKER_EFFECTS
-from klamm.server.config.effects.security import SECURITY_EFFECTS
+from klamm.server.config.manual.lookup import row_of, rows
+from klamm.server.config.manual.row import EFFECTIVE, NO_EFFECT
 from klamm.server.config.no_effect import OFTEN_SET
 
 TESTS = Path(__file__).parents[2]
@@ -26,71 +23,47 @@ KINDS: dict[Kind, tuple[Kind, ...]] = {
     "broker-quota": ("broker-quota",),
     "client-quota": ("user-quota", "ip-quota"),
 }
-"""A table of effects, and the kinds of settings in it."""
-GROUPS = {
-    "broker": (*BROKER_EFFECTS, *SECURITY_EFFECTS),
-    "topic": resources.TOPIC_EFFECTS,
-    "group": resources.GROUP_EFFECTS,
-    "client-metrics": resources.CLIENT_METRICS_EFFECTS,
-    "broker-quota": resources.BROKER_QUOTA_EFFECTS,
-    "client-quota": resources.CLIENT_QUOTA_EFFECTS,
-}
-ROWS = [(kind, name, effect) for kind in KINDS for name, effect in table.effects(kind).items()]
+"""A table of rows, and the kinds of settings in it."""
 
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_setting_has_one_row(kind: Kind) -> None:
-    listed = [name for group in GROUPS[kind] for name in group[1]]
-    assert sorted(listed) == sorted(name for defined in KINDS[kind] for name in defs.definitions(defined))
+    assert sorted(rows(kind)) == sorted(name for defined in KINDS[kind] for name in defs.definitions(defined))
+    assert [name for name, row in rows(kind).items() if row.state != EFFECTIVE and not row.reason] == []
 
 
 @cache
-def sources(path: str) -> dict[str, str]:
-    """The tests of a file by name; "" is the shared code."""
-    text = (TESTS / path).read_text()
-    lines = text.splitlines(keepends=True)
-    found: dict[str, str] = {"": ""}
-    for node in _functions(ast.parse(text)):
-        segment = "".join(lines[node.lineno - 1 : node.end_lineno])
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and node.name.startswith("test_"):
-            found[node.name] = segment + "".join(ast.unparse(each) for each in node.decorator_list)
-        else:
-            found[""] += segment
-    return found
+def marked():
+    """(Kind, name) of the settings in the marks of all tests."""
+    named = set()
+    for path in TESTS.rglob("test_*.py"):
+        marks = re.compile(r"^ *@(pytest\.mark\.settings\(.*?\))$", re.MULTILINE | re.DOTALL)
+        text = path.read_text(encoding="utf-8")
+        code = marks.sub("", text)
+        for mark in (eval(source).mark for source in marks.findall(text)):
+            for name in mark.args:
+                # As text, in a properties file, or as the name of an argument.
+                spellings = (f'"{name}"', f"'{name}'", f"{name}=", name.replace(".", "_"))
+                assert any(spelling in code for spelling in spellings), f"no test of {path.name} sets {name}"
+                named.add((mark.kwargs.get("of", "broker"), name))
+    return named
 
 
-def _functions(tree: ast.Module) -> Iterator[ast.stmt]:
-    for node in tree.body:
-        if isinstance(node, ast.ClassDef) and node.name.startswith("Test"):
-            yield from node.body
-        else:
-            yield node
-
-
-@pytest.mark.parametrize(("kind", "name", "effect"), ROWS, ids=[f"{kind}:{name}" for kind, name, _ in ROWS])
-def test_the_effect_has_a_test(kind: Kind, name: str, effect: table.Effect) -> None:
-    if effect.state != table.EFFECTIVE:
-        assert effect.reason
-        assert not effect.test
-        return
-    path, _, function = effect.test.partition("::")
-    found = sources(path)
-    assert function in found, "there is no such test"
-    code = found[function] + found[""]
-    # As text, in a properties file, or as the name of an argument.
-    spellings = (f'"{name}"', f"'{name}'", f"{name}=", name.replace(".", "_"))
-    assert any(spelling in code for spelling in spellings), "the test does not mention the setting"
+@pytest.mark.parametrize("kind", KINDS)
+def test_every_effect_has_a_test(kind: Kind) -> None:
+    effective = {name for name, row in rows(kind).items() if row.state == EFFECTIVE}
+    assert {name for of, name in marked() if of == kind} == effective
 
 
 def test_common_settings_are_effective() -> None:
     """A start does not look up their effects."""
-    assert {table.effects("broker")[name].state for name in OFTEN_SET} == {table.EFFECTIVE}
+    assert {rows("broker")[name].state for name in OFTEN_SET} == {EFFECTIVE}
 
 
 def test_what_can_be_set_for_a_listener() -> None:
-    assert table.effect_of("broker", "listener.name.x.max.connections") == table.effects("broker")["max.connections"]
-    retention = table.effect_of("broker", "listener.name.x.log.retention.ms")
+    assert row_of("broker", "listener.name.x.max.connections") == rows("broker")["max.connections"]
+    retention = row_of("broker", "listener.name.x.log.retention.ms")
     assert retention is not None
-    assert retention.state == table.NO_EFFECT
-    assert table.effect_of("broker", "listener.name.x.no.such.key") is None
-    assert table.effect_of("broker", "leader.replication.throttled.rate") is not None
+    assert retention.state == NO_EFFECT
+    assert row_of("broker", "listener.name.x.no.such.key") is None
+    assert row_of("broker", "leader.replication.throttled.rate") is not None

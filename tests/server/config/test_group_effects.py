@@ -21,6 +21,7 @@ async def _ready(world: World) -> None:
     await world.rest(200)
 
 
+@pytest.mark.settings("group.max.session.timeout.ms", "group.min.session.timeout.ms")
 @pytest.mark.parametrize(
     ("setting", "text", "session", "code"),
     [
@@ -38,6 +39,7 @@ def test_bounds_of_sessions(setting: str, text: str, session: int, code: int) ->
     assert run(story, {setting: text}) == code
 
 
+@pytest.mark.settings("group.max.size")
 @pytest.mark.parametrize(("size", "code"), [("1", errors.GROUP_MAX_SIZE_REACHED), ("2", errors.NONE)])
 def test_the_size_of_a_group(size: str, code: int) -> None:
     async def story(world: World) -> int:
@@ -49,6 +51,7 @@ def test_the_size_of_a_group(size: str, code: int) -> None:
     assert run(story, {"group.max.size": size}) == code
 
 
+@pytest.mark.settings("group.initial.rebalance.delay.ms")
 @pytest.mark.parametrize("delay_ms", [0, 2500])
 def test_the_first_rebalance_waits(delay_ms: int) -> None:
     async def story(world: World) -> float:
@@ -66,6 +69,7 @@ async def _commit(world: World, metadata: str = "") -> int:
     return int(answer.topics[0].partitions[0].error_code)
 
 
+@pytest.mark.settings("offset.metadata.max.bytes")
 @pytest.mark.parametrize(("size", "code"), [("4", errors.OFFSET_METADATA_TOO_LARGE), ("5", errors.NONE)])
 def test_metadata_of_offsets(size: str, code: int) -> None:
     async def story(world: World) -> int:
@@ -80,6 +84,7 @@ async def _has_offset(world: World) -> bool:
     return bool(answer.topics[0].partitions[0].committed_offset == 1)
 
 
+@pytest.mark.settings("offsets.retention.check.interval.ms", "offsets.retention.minutes")
 @pytest.mark.parametrize(("minutes", "check_ms"), [(1, 1000), (2, 1000), (1, 100_000)])
 def test_offsets_expire(minutes: int, check_ms: int) -> None:
     async def story(world: World) -> float:
@@ -95,6 +100,7 @@ def test_offsets_expire(minutes: int, check_ms: int) -> None:
     assert max(minutes * 60_000, check_ms - 1000) <= took_ms <= minutes * 60_000 + check_ms + 1100
 
 
+@pytest.mark.settings("offsets.topic.compression.codec")
 @pytest.mark.parametrize("codec", [0, 1])
 def test_compression_of_offsets(codec: int) -> None:
     async def story(world: World) -> Any:
@@ -107,6 +113,7 @@ def test_compression_of_offsets(codec: int) -> None:
     assert run(story, {"offsets.topic.compression.codec": str(codec)}) == codec
 
 
+@pytest.mark.settings("offsets.load.buffer.size")
 def test_offsets_are_loaded_in_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
     sizes = []
     usual = LocalCoordinatorPartition.read

@@ -62,6 +62,7 @@ def test_defaults_from_the_start() -> None:
     assert found == {name: value for name, (_, _, value) in DEFAULTS.items()}
 
 
+@pytest.mark.settings("log.retention.hours", "log.retention.minutes", "log.roll.hours", "log.roll.jitter.hours")
 @pytest.mark.parametrize("name", STATIC_ONLY)
 def test_defaults_in_other_units(name: str) -> None:
     text, _, value = STATIC_ONLY[name]
@@ -69,6 +70,16 @@ def test_defaults_in_other_units(name: str) -> None:
     assert run(lambda world: _config(world, {name: STATIC_ONLY[name]}), settings) == {name: value}
 
 
+@pytest.mark.settings("compression.gzip.level", "compression.lz4.level", "compression.type")
+@pytest.mark.settings("compression.zstd.level", "log.cleaner.delete.retention.ms", "log.cleaner.max.compaction.lag.ms")
+@pytest.mark.settings("log.cleaner.min.cleanable.ratio", "log.cleaner.min.compaction.lag.ms", "log.cleanup.policy")
+@pytest.mark.settings("log.flush.interval.messages", "log.flush.interval.ms", "log.index.interval.bytes")
+@pytest.mark.settings("log.index.size.max.bytes")
+@pytest.mark.settings("log.message.timestamp.after.max.ms", "log.message.timestamp.before.max.ms")
+@pytest.mark.settings("log.message.timestamp.type", "log.preallocate", "log.retention.bytes")
+@pytest.mark.settings("log.retention.ms", "log.roll.jitter.ms", "log.roll.ms")
+@pytest.mark.settings("log.segment.bytes", "log.segment.delete.delay.ms")
+@pytest.mark.settings("max.decompressed.message.bytes", "message.max.bytes")
 def test_defaults_while_the_broker_runs() -> None:
     """A change applies to open logs."""
 
@@ -87,6 +98,7 @@ def test_defaults_while_the_broker_runs() -> None:
     assert not before.items() & after.items()
 
 
+@pytest.mark.settings("compression.gzip.level", "compression.lz4.level", "compression.zstd.level", of="topic")
 @pytest.mark.parametrize("level", ["compression.gzip.level", "compression.lz4.level", "compression.zstd.level"])
 def test_levels_of_compression(level: str) -> None:
     """Higher levels compress better (except that 9 is the fast level of lz4, as in Kafka)."""
@@ -115,6 +127,8 @@ def _checkpoint(world: World, name: str) -> dict[Any, int]:
     return directory.read_checkpoint(name)
 
 
+@pytest.mark.settings("log.flush.offset.checkpoint.interval.ms")
+@pytest.mark.settings("log.flush.start.offset.checkpoint.interval.ms", "replica.high.watermark.checkpoint.interval.ms")
 @pytest.mark.parametrize(
     ("setting", "name"),
     [
@@ -144,6 +158,7 @@ async def delete_records(world: World, topic: str, offset: int) -> None:
     assert answer.topics[0].partitions[0].error_code == 0
 
 
+@pytest.mark.settings("log.retention.check.interval.ms")
 @pytest.mark.parametrize("interval_ms", [1000, 10_000])
 def test_retention_is_checked(interval_ms: int) -> None:
     async def story(world: World) -> float:
@@ -156,6 +171,7 @@ def test_retention_is_checked(interval_ms: int) -> None:
     assert interval_ms == 1000 or took_ms > 5000
 
 
+@pytest.mark.settings("log.initial.task.delay.ms")
 @pytest.mark.parametrize("delay_ms", [1000, 10_000, 400_000])
 def test_the_delay_of_the_first_run(delay_ms: int) -> None:
     async def story(world: World) -> float:
@@ -168,6 +184,7 @@ def test_the_delay_of_the_first_run(delay_ms: int) -> None:
     assert delay_ms / 2 < took_ms <= delay_ms
 
 
+@pytest.mark.settings("log.flush.scheduler.interval.ms")
 @pytest.mark.parametrize("interval_ms", [500, 5000])
 def test_flushes_by_time(interval_ms: int) -> None:
     async def story(world: World) -> float:
@@ -180,6 +197,7 @@ def test_flushes_by_time(interval_ms: int) -> None:
     assert interval_ms == 500 or took_ms > 3000
 
 
+@pytest.mark.settings("producer.id.expiration.check.interval.ms", "producer.id.expiration.ms")
 @pytest.mark.parametrize(("expiration_ms", "check_ms"), [(1000, 500), (10_000, 500), (1000, 10_000)])
 def test_producers_are_forgotten(expiration_ms: int, check_ms: int) -> None:
     async def story(world: World) -> float:
@@ -196,6 +214,7 @@ def test_producers_are_forgotten(expiration_ms: int, check_ms: int) -> None:
     assert max(expiration_ms, check_ms) * 0.8 < took_ms <= expiration_ms + check_ms
 
 
+@pytest.mark.settings("metadata.log.dir", "log.dir", "log.dirs")
 def test_where_the_data_is() -> None:
     async def story(world: World) -> Any:
         await world.create_topic("t")
@@ -206,6 +225,7 @@ def test_where_the_data_is() -> None:
     assert BrokerConfig.load(overrides={"log.dir": "/a"}).log_dirs == ("/a",)
 
 
+@pytest.mark.settings("num.recovery.threads.per.data.dir")
 def test_threads_of_a_recovery(monkeypatch: pytest.MonkeyPatch) -> None:
     """The setting applies; `tests/log/test_log_dirs_loading.py` tests its effect."""
     threads: list[int] = []

@@ -25,6 +25,7 @@ TWO = {1: COMBINED, 2: BROKER}
 ADDRESS = ("n1", BROKER_PORT)
 
 
+@pytest.mark.settings("advertised.listeners")
 def test_advertised_listeners() -> None:
     async def story(world: World) -> Any:
         answer = await world.ask(MetadataRequest(topics=[]), 12)
@@ -33,6 +34,7 @@ def test_advertised_listeners() -> None:
     assert run(story, {"advertised.listeners": "PLAINTEXT://elsewhere:19092"}) == ("elsewhere", 19092)
 
 
+@pytest.mark.settings("controller.listener.names", "inter.broker.listener.name", "listener.security.protocol.map")
 def test_listeners_for_clients_and_brokers() -> None:
     """Followers fetch through the inter-broker listener; Metadata responses name the listener of the request."""
 
@@ -64,6 +66,7 @@ async def _ping(client: Client) -> bool:
     return True
 
 
+@pytest.mark.settings("connections.max.idle.ms")
 @pytest.mark.parametrize("idle_ms", [2000, 20_000])
 def test_idle_connections_are_closed(idle_ms: int) -> None:
     async def story(world: World) -> int:
@@ -116,6 +119,8 @@ def test_connections_of_one_address() -> None:
         assert [peer.is_served() for peer in peers] == [True, True, False]
 
 
+@pytest.mark.settings("max.connection.creation.rate", "max.connections", "max.connections.per.ip")
+@pytest.mark.settings("max.connections.per.ip.overrides", "quota.window.num", "quota.window.size.seconds")
 def test_limits_of_connections_while_the_broker_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     """The settings and their changes apply; `tests/server/quotas/test_connection_quotas.py` tests the effect."""
     seen: list[Any] = []
@@ -147,6 +152,7 @@ def test_limits_of_connections_while_the_broker_runs(monkeypatch: pytest.MonkeyP
     assert (seen[-1].per_address, seen[-1].overrides) == (1003, {"10.0.0.9": 7})
 
 
+@pytest.mark.settings("max.request.partition.size.limit")
 def test_pages_of_partitions() -> None:
     async def story(world: World) -> int:
         await world.create_topic("t", 5)
@@ -158,6 +164,7 @@ def test_pages_of_partitions() -> None:
     assert run(story, {"max.request.partition.size.limit": "2000"}) == 5
 
 
+@pytest.mark.settings("max.incremental.fetch.session.cache.slots")
 @pytest.mark.parametrize("slots", [0, 10])
 def test_sessions_have_slots(slots: int) -> None:
     async def story(world: World) -> int:
@@ -170,6 +177,7 @@ def test_sessions_have_slots(slots: int) -> None:
     assert run(story, {"max.incremental.fetch.session.cache.slots": str(slots)}) == slots
 
 
+@pytest.mark.settings("socket.request.max.bytes")
 def test_the_size_of_a_request() -> None:
     async def story(world: World) -> Any:
         await world.create_topic("t")
@@ -180,6 +188,7 @@ def test_the_size_of_a_request() -> None:
     run(story, {"socket.request.max.bytes": "2000"})
 
 
+@pytest.mark.settings("queued.max.request.bytes")
 def test_the_memory_of_requests(monkeypatch: pytest.MonkeyPatch) -> None:
     """The setting applies; `tests/server/network/test_memory.py` tests its effect."""
     limits: list[int] = []

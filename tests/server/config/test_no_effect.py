@@ -89,7 +89,7 @@ def test_a_usual_start_imports_no_tables() -> None:
         "from klamm.server.config.broker_config import BrokerConfig\n"
         f"config = BrokerConfig.load(profile='test', overrides={KAFKAS_OWN!r})\n"
         "assert config.warnings == (), config.warnings\n"
-        "loaded = [name for name in sys.modules if name.startswith('klamm.server.config.effects')]\n"
+        "loaded = [name for name in sys.modules if name.startswith('klamm.server.config.manual')]\n"
         "assert not loaded, loaded\n"
     )
     subprocess.run([sys.executable, "-c", program], check=True, timeout=60)

@@ -33,6 +33,7 @@ async def _next_leader(world: World, gone: int) -> float:
     return await world.until(lambda: world.leader() not in (-1, gone))
 
 
+@pytest.mark.settings("controller.quorum.election.timeout.ms")
 def test_election_timeout() -> None:
     took_ms = [
         run(_first_leader, {"controller.quorum.election.timeout.ms": text}, THREE, is_started=False)
@@ -42,6 +43,7 @@ def test_election_timeout() -> None:
     assert took_ms[1] > 1999
 
 
+@pytest.mark.settings("controller.quorum.fetch.timeout.ms")
 def test_fetch_timeout() -> None:
     async def story(world: World) -> float:
         gone = world.leader()
@@ -53,6 +55,7 @@ def test_fetch_timeout() -> None:
     assert 6999 < took_ms[1] < 10000
 
 
+@pytest.mark.settings("controller.quorum.election.backoff.max.ms")
 def test_election_backoff() -> None:
     """The leader resigns and names successors; the second of them waits half of the maximum backoff."""
 
@@ -72,6 +75,7 @@ def test_election_backoff() -> None:
     assert [run(story, {**PATIENT, name: text}, THREE) for text in ("0", "8000")] == [0, 4000]
 
 
+@pytest.mark.settings("controller.quorum.request.timeout.ms")
 def test_request_timeout() -> None:
     """A request to a frozen leader is sent again after the timeout."""
 
@@ -90,6 +94,7 @@ def test_request_timeout() -> None:
     assert asked[1] <= 1
 
 
+@pytest.mark.settings("controller.quorum.retry.backoff.ms")
 def test_retry_backoff() -> None:
     """A stopped leader refuses connections. Measures the time until the next attempt."""
 
@@ -122,6 +127,7 @@ def _one_to_stop(world: World) -> int:
     return next(n for n in world.cluster.machines if n not in (1, world.leader()))
 
 
+@pytest.mark.settings("controller.quorum.fetch.max.bytes")
 def test_fetch_max_bytes() -> None:
     async def story(world: World) -> int:
         leader = world.leader()
@@ -140,6 +146,7 @@ def test_fetch_max_bytes() -> None:
     assert largest[1] > 30_000
 
 
+@pytest.mark.settings("controller.quorum.fetch.snapshot.max.bytes")
 def test_snapshots_are_fetched_in_pieces() -> None:
     async def story(world: World) -> int:
         leader = world.leader()
@@ -165,6 +172,7 @@ def test_snapshots_are_fetched_in_pieces() -> None:
     assert pieces[1] == 1
 
 
+@pytest.mark.settings("controller.quorum.auto.join.enable")
 @pytest.mark.parametrize("joins", [True, False])
 def test_auto_join(joins: bool) -> None:
     async def story(world: World) -> list[int]:
@@ -179,6 +187,7 @@ def test_auto_join(joins: bool) -> None:
     assert run(story, quorum, {1: COMBINED, 2: CONTROLLER}, {2: second}) == ([1, 2] if joins else [1])
 
 
+@pytest.mark.settings("controller.quorum.bootstrap.servers", "controller.quorum.voters")
 @pytest.mark.parametrize(
     "quorum",
     [
@@ -201,6 +210,7 @@ def _snapshots(world: World) -> list[Any]:
     return find_snapshots(log.log_dir.disk, log.directory)
 
 
+@pytest.mark.settings("metadata.max.idle.interval.ms")
 def test_idle_interval() -> None:
     async def story(world: World) -> int:
         before = world.image.offset
@@ -212,6 +222,7 @@ def test_idle_interval() -> None:
     assert run(story, {name: "0"}) == 0
 
 
+@pytest.mark.settings("metadata.log.segment.ms")
 def test_segments_of_the_metadata_log_by_time() -> None:
     async def story(world: World) -> int:
         await _grow(world, 20)
@@ -221,6 +232,7 @@ def test_segments_of_the_metadata_log_by_time() -> None:
     assert run(story, {"metadata.log.segment.ms": "100000"}) == 1
 
 
+@pytest.mark.settings("metadata.log.segment.bytes")
 def test_segments_of_the_metadata_log_by_size() -> None:
     async def story(world: World) -> int:
         await _grow(world, 5, 64, 32000)
@@ -230,6 +242,7 @@ def test_segments_of_the_metadata_log_by_size() -> None:
     assert run(story, {"metadata.log.segment.bytes": str(16 << 20)}) == 1
 
 
+@pytest.mark.settings("metadata.log.max.record.bytes.between.snapshots", "metadata.log.max.snapshot.interval.ms")
 def test_snapshots_by_size_and_by_time() -> None:
     async def story(world: World) -> int:
         await _grow(world, 30)
@@ -241,6 +254,7 @@ def test_snapshots_by_size_and_by_time() -> None:
     assert run(story, {by_time: "0"}) == 1
 
 
+@pytest.mark.settings("metadata.max.retention.bytes", "metadata.max.retention.ms")
 def test_snapshots_are_deleted_by_size_and_age() -> None:
     async def story(world: World) -> int:
         await _grow(world, 60)

@@ -58,6 +58,7 @@ async def assignment_ms(world: World) -> float:
     return world.now_ms - since_ms
 
 
+@pytest.mark.settings("group.share.session.timeout.ms")
 @pytest.mark.parametrize("timeout_ms", [45000, 50000])
 def test_the_session_timeout(timeout_ms: int) -> None:
     async def story(world: World) -> float:
@@ -67,6 +68,8 @@ def test_the_session_timeout(timeout_ms: int) -> None:
     assert timeout_ms <= run(story, {"group.share.session.timeout.ms": str(timeout_ms)}) <= timeout_ms + 1000
 
 
+@pytest.mark.settings("share.assignment.interval.ms", "share.heartbeat.interval.ms", of="group")
+@pytest.mark.settings("share.session.timeout.ms", of="group")
 def test_the_settings_of_a_group() -> None:
     async def story(world: World) -> tuple[int, float, float]:
         await ready(world)
@@ -87,6 +90,10 @@ def test_the_settings_of_a_group() -> None:
     assert 48000 <= left_ms <= 49000
 
 
+@pytest.mark.settings("group.share.max.assignment.interval.ms")
+@pytest.mark.settings("group.share.max.heartbeat.interval.ms", "group.share.max.session.timeout.ms")
+@pytest.mark.settings("group.share.min.assignment.interval.ms")
+@pytest.mark.settings("group.share.min.heartbeat.interval.ms", "group.share.min.session.timeout.ms")
 @pytest.mark.parametrize(
     ("limit", "value", "expected"),
     [
@@ -106,6 +113,7 @@ def test_limits_for_groups(limit: str, value: int, expected: int) -> None:
     assert group_values(layers)[name] == expected
 
 
+@pytest.mark.settings("group.share.heartbeat.interval.ms")
 def test_the_heartbeat_interval() -> None:
     async def story(world: World) -> int:
         await ready(world)
@@ -114,6 +122,7 @@ def test_the_heartbeat_interval() -> None:
     assert run(story, {"group.share.heartbeat.interval.ms": "6000"}) == 6000
 
 
+@pytest.mark.settings("group.share.assignment.interval.ms")
 def test_the_assignment_interval() -> None:
     async def story(world: World) -> float:
         await ready(world)
@@ -123,6 +132,7 @@ def test_the_assignment_interval() -> None:
     assert 3000 <= run(story) < 3300
 
 
+@pytest.mark.settings("group.share.max.size")
 @pytest.mark.parametrize(("size", "code"), [("1", errors.GROUP_MAX_SIZE_REACHED), ("2", errors.NONE)])
 def test_the_size_of_a_group(size: str, code: int) -> None:
     async def story(world: World) -> int:
@@ -133,6 +143,7 @@ def test_the_size_of_a_group(size: str, code: int) -> None:
     assert run(story, {"group.share.max.size": size}) == code
 
 
+@pytest.mark.settings("group.share.assignors")
 @pytest.mark.parametrize("name", ["simple", "org.apache.kafka.coordinator.group.assignor.SimpleAssignor"])
 def test_the_assignor(name: str) -> None:
     BrokerConfig.load(overrides={"group.share.assignors": name}, environ={})

@@ -77,6 +77,7 @@ async def assignment_ms(world: World) -> float:
     return world.now_ms - since_ms
 
 
+@pytest.mark.settings("group.streams.session.timeout.ms")
 @pytest.mark.parametrize("timeout_ms", [45000, 50000])
 def test_the_session_timeout(timeout_ms: int) -> None:
     async def story(world: World) -> float:
@@ -86,6 +87,7 @@ def test_the_session_timeout(timeout_ms: int) -> None:
     assert timeout_ms <= run(story, {"group.streams.session.timeout.ms": str(timeout_ms)}) <= timeout_ms + 1000
 
 
+@pytest.mark.settings("group.streams.assignment.interval.ms")
 @pytest.mark.parametrize("interval_ms", [0, 3000])
 def test_the_assignment_interval(interval_ms: int) -> None:
     async def story(world: World) -> float:
@@ -96,6 +98,7 @@ def test_the_assignment_interval(interval_ms: int) -> None:
     assert interval_ms <= run(story, NO_DELAY) < interval_ms + 300
 
 
+@pytest.mark.settings("group.streams.initial.rebalance.delay.ms")
 @pytest.mark.parametrize("delay_ms", [1000, 4000])
 def test_the_first_members_wait(delay_ms: int) -> None:
     async def story(world: World) -> tuple[list[int], float]:
@@ -112,6 +115,8 @@ def test_the_first_members_wait(delay_ms: int) -> None:
     assert delay_ms <= took_ms < delay_ms + 300
 
 
+@pytest.mark.settings("group.streams.acceptable.recovery.lag")
+@pytest.mark.settings("group.streams.heartbeat.interval.ms", "group.streams.task.offset.interval.ms")
 def test_values_in_responses() -> None:
     async def story(world: World) -> tuple[int, int, int]:
         await ready(world)
@@ -126,6 +131,7 @@ def test_values_in_responses() -> None:
     assert run(story, settings) == (7, 6000, 16000)
 
 
+@pytest.mark.settings("group.streams.max.size")
 @pytest.mark.parametrize(("size", "code"), [("1", errors.GROUP_MAX_SIZE_REACHED), ("2", errors.NONE)])
 def test_the_size_of_a_group(size: str, code: int) -> None:
     async def story(world: World) -> tuple[int, int]:
@@ -147,6 +153,7 @@ async def standbys(world: World) -> int:
     return sum(len(member.target_assignment.standby_tasks) for member in (await described(world)).members)
 
 
+@pytest.mark.settings("group.streams.num.standby.replicas")
 @pytest.mark.parametrize("count", [0, 2])
 def test_standbys(count: int) -> None:
     async def story(world: World) -> int:
@@ -157,6 +164,7 @@ def test_standbys(count: int) -> None:
     assert run(story, {**NO_DELAY, **settings}) == count
 
 
+@pytest.mark.settings("group.streams.rack.aware.assignment.tags")
 def test_required_tags() -> None:
     async def story(world: World) -> list[str]:
         await ready(world)
@@ -167,6 +175,7 @@ def test_required_tags() -> None:
     assert "[cluster]" in detail
 
 
+@pytest.mark.settings("group.streams.assignors")
 def test_assignors() -> None:
     async def story(world: World) -> str:
         await ready(world)
@@ -179,6 +188,10 @@ def test_assignors() -> None:
         BrokerConfig.load(overrides={"group.streams.assignors": "com.example.Mine"}, environ={})
 
 
+@pytest.mark.settings("group.streams.max.assignment.interval.ms", "group.streams.max.heartbeat.interval.ms")
+@pytest.mark.settings("group.streams.max.session.timeout.ms", "group.streams.max.standby.replicas")
+@pytest.mark.settings("group.streams.min.assignment.interval.ms", "group.streams.min.heartbeat.interval.ms")
+@pytest.mark.settings("group.streams.min.session.timeout.ms", "group.streams.min.task.offset.interval.ms")
 @pytest.mark.parametrize(
     ("limit", "name", "value", "expected"),
     [
@@ -204,6 +217,10 @@ def test_limits_for_groups(limit: str, name: str, value: int, expected: int) -> 
     assert group_values(Layers(static={limit: str(value)}, resource={name: own[name]}))[name] == expected
 
 
+@pytest.mark.settings("streams.acceptable.recovery.lag", "streams.assignment.interval.ms", of="group")
+@pytest.mark.settings("streams.heartbeat.interval.ms", "streams.initial.rebalance.delay.ms", of="group")
+@pytest.mark.settings("streams.num.standby.replicas", "streams.rack.aware.assignment.tags", of="group")
+@pytest.mark.settings("streams.session.timeout.ms", "streams.task.offset.interval.ms", of="group")
 def test_the_settings_of_a_group() -> None:
     own: Mapping[str, str] = {
         "streams.acceptable.recovery.lag": "8",

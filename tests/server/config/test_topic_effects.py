@@ -18,6 +18,7 @@ async def _change(world: World, name: str, value: str) -> None:
     await world.rest(10)
 
 
+@pytest.mark.settings("retention.bytes", "retention.ms", of="topic")
 def test_retention() -> None:
     async def story(world: World) -> Any:
         await world.create_topic("t", internal_segment_bytes="300")
@@ -33,6 +34,7 @@ def test_retention() -> None:
     assert kept[0] == 0 < kept[1] < kept[2] == 6
 
 
+@pytest.mark.settings("file.delete.delay.ms", of="topic")
 def test_deleted_files_stay_a_while() -> None:
     async def story(world: World) -> Any:
         await world.create_topic("t", internal_segment_bytes="300", file_delete_delay_ms="5000", retention_ms="1")
@@ -48,6 +50,7 @@ def test_deleted_files_stay_a_while() -> None:
     assert run(story, {"log.retention.check.interval.ms": "1000"}) == pytest.approx(5000, abs=200)
 
 
+@pytest.mark.settings("flush.messages", "flush.ms", of="topic")
 def test_flushes() -> None:
     async def story(world: World) -> Any:
         await world.create_topic("t")
@@ -66,6 +69,7 @@ def test_flushes() -> None:
     assert run(story, {"log.flush.scheduler.interval.ms": "1000", "log.flush.interval.ms": "1000000"}) == [0, 3, 4]
 
 
+@pytest.mark.settings("message.timestamp.after.max.ms", of="topic")
 def test_bounds_of_timestamps() -> None:
     async def story(world: World) -> Any:
         await world.create_topic("t")
@@ -79,6 +83,8 @@ def test_bounds_of_timestamps() -> None:
     assert run(story) == [errors.NONE, errors.INVALID_TIMESTAMP]
 
 
+@pytest.mark.settings("min.insync.replicas")
+@pytest.mark.settings("min.insync.replicas", of="topic")
 def test_too_few_in_sync() -> None:
     """The minimum of a topic, and that of all brokers."""
 
@@ -99,6 +105,7 @@ def test_too_few_in_sync() -> None:
     assert codes == [errors.NONE, errors.NOT_ENOUGH_REPLICAS, errors.NOT_ENOUGH_REPLICAS]
 
 
+@pytest.mark.settings("segment.jitter.ms", "segment.ms", of="topic")
 def test_segments_by_time() -> None:
     async def story(world: World) -> Any:
         await world.create_topic("t")

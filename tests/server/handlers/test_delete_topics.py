@@ -10,6 +10,7 @@ from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 
 
+@pytest.mark.settings("delete.topic.enable")
 @pytest.mark.parametrize(
     ("version", "code"),
     [(1, errors.INVALID_REQUEST), (3, errors.TOPIC_DELETION_DISABLED), (6, errors.TOPIC_DELETION_DISABLED)],

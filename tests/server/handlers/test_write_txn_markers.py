@@ -133,6 +133,7 @@ async def test_the_response_waits_for_followers(lab: Lab) -> None:
     await eventually(lambda: committed(read(lab)) == [b"5"], lambda: "the transaction is not visible")
 
 
+@pytest.mark.settings("request.timeout.ms")
 async def test_markers_that_are_not_replicated_in_time(lab: Lab) -> None:
     await lab.start(2, request_timeout_ms="50", replica_lag_time_max_ms="60000")
     lab.create([1, 2])

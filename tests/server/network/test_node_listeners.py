@@ -149,6 +149,7 @@ async def test_fewer_connections_for_a_running_broker_close_idle_ones() -> None:
             client.writer.close()
 
 
+@pytest.mark.settings("listeners")
 async def test_listeners_open_and_close_while_the_broker_runs() -> None:
     unused_port = free_port()
     async with running() as node:
@@ -201,6 +202,7 @@ async def test_a_listener_that_requires_protection_is_not_opened(
             await connect(unused_port)
 
 
+@pytest.mark.settings("fetch.max.bytes", "socket.listen.backlog.size")
 async def test_limits_at_the_start(monkeypatch: pytest.MonkeyPatch) -> None:
     settings = {
         "socket.request.max.bytes": "1000000",
@@ -229,6 +231,7 @@ async def test_limits_at_the_start(monkeypatch: pytest.MonkeyPatch) -> None:
         idle.writer.close()
 
 
+@pytest.mark.settings("connection_creation_rate", of="client-quota")
 def test_the_nearest_setting_counts() -> None:
     """Precedence: the listener, this broker, all brokers, the static configuration."""
     overrides = {

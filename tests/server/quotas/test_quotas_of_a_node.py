@@ -37,6 +37,9 @@ async def use(node: ServedNode, key: str) -> Any:
 use.calls = 0  # type: ignore[attr-defined]
 
 
+@pytest.mark.settings("controller.quota.window.num", "controller.quota.window.size.seconds")
+@pytest.mark.settings("consumer_byte_rate", "controller_mutation_rate", of="client-quota")
+@pytest.mark.settings("producer_byte_rate", "request_percentage", of="client-quota")
 @pytest.mark.parametrize(
     ("key", "rate"),
     [("producer_byte_rate", 4000), ("consumer_byte_rate", 4000), ("controller_mutation_rate", 4),

@@ -92,6 +92,7 @@ def described(node: Node) -> dict[str, bool]:
     return {row.log_dir: row.is_cordoned for row in answer.results}
 
 
+@pytest.mark.settings("cordoned.log.dirs")
 async def test_new_partitions_avoid_cordoned_directories(node: Node) -> None:
     assert await create(node, "before", 2) == errors.NONE
     assert sorted(places(node, "before")) == list(DIRS)

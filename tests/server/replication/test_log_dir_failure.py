@@ -177,6 +177,7 @@ async def test_a_topic_is_recreated_while_a_directory_is_offline(node: Node) -> 
     assert append(node, lost) == 0 and in_directory(node, "/first") == [0, 1]
 
 
+@pytest.mark.settings("log.dir.failure.timeout.ms")
 async def test_a_directory_failure_that_cannot_be_reported(monkeypatch: Any) -> None:
     node = await start(FailingDisk(), **{"log.dir.failure.timeout.ms": "50", "broker.heartbeat.interval.ms": "10"})
 

@@ -146,6 +146,7 @@ async def held_up(lab: Lab) -> str:
     return target
 
 
+@pytest.mark.settings("replica.alter.log.dirs.io.max.bytes.per.second", of="broker-quota")
 async def test_a_throttled_move_takes_its_time(lab: Lab) -> None:
     await lab.start(1, dirs=("/a", "/b"))
     lab.create([1])

@@ -530,6 +530,8 @@ async def test_the_response_of_a_follower_names_the_leader(lab: Lab) -> None:
     assert (stale.error_code, stale.current_leader.leader_id) == (errors.FENCED_LEADER_EPOCH, 2)
 
 
+@pytest.mark.settings("leader.replication.throttled.replicas", of="topic")
+@pytest.mark.settings("leader.replication.throttled.rate", of="broker-quota")
 async def test_throttled_replicas_catch_up_slowly(lab: Lab) -> None:
     from klamm.kproto.metadata_records import ConfigRecord
 
@@ -552,6 +554,8 @@ async def test_throttled_replicas_catch_up_slowly(lab: Lab) -> None:
     await eventually(lambda: lab[2].log().log_end_offset == 5)
 
 
+@pytest.mark.settings("follower.replication.throttled.replicas", of="topic")
+@pytest.mark.settings("follower.replication.throttled.rate", of="broker-quota")
 async def test_a_throttled_follower_catches_up_slowly(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     from klamm.kproto.metadata_records import ConfigRecord
 
@@ -584,6 +588,7 @@ async def test_a_throttled_follower_catches_up_slowly(lab: Lab, monkeypatch: pyt
     await eventually(lambda: lab.partition().isr == (1, 2))
 
 
+@pytest.mark.settings("num.replica.fetchers")
 async def test_the_number_of_fetchers_changes(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     from klamm.kproto.metadata_records import ConfigRecord
     from klamm.server.fetching import follower_fetch

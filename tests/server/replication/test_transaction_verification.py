@@ -148,6 +148,7 @@ async def test_errors_of_the_coordinator(lab: Lab, version: int, code: int, expe
     assert values(lab) == [] and not coordinator.asked
 
 
+@pytest.mark.settings("add.partitions.to.txn.retry.backoff.max.ms", "add.partitions.to.txn.retry.backoff.ms")
 async def test_a_batch_waits_for_the_end_of_the_transaction_before(lab: Lab) -> None:
     """With version 2 a producer begins the next transaction while the markers of the last one are written."""
     settings = {"add_partitions_to_txn_retry_backoff_ms": "1", "add_partitions_to_txn_retry_backoff_max_ms": "60000"}
@@ -168,6 +169,7 @@ async def test_a_batch_does_not_wait_for_ever(lab: Lab) -> None:
     assert (await waiting).error_code == errors.CONCURRENT_TRANSACTIONS
 
 
+@pytest.mark.settings("transaction.partition.verification.enable")
 async def test_without_verification_nothing_is_asked(lab: Lab) -> None:
     coordinator = await started(lab, transaction_partition_verification_enable="false")
     assert (await send(lab)).error_code == errors.NONE

@@ -112,6 +112,8 @@ async def test_without_a_secret_key_there_are_no_tokens(settings: dict[str, str]
             assert (await alice.ask(request)).error_code == errors.DELEGATION_TOKEN_AUTH_DISABLED
 
 
+@pytest.mark.settings("delegation.token.expiry.check.interval.ms", "delegation.token.expiry.time.ms")
+@pytest.mark.settings("delegation.token.max.lifetime.ms", "delegation.token.secret.key")
 async def test_settings_of_tokens() -> None:
     times = {"delegation.token.max.lifetime.ms": "5000", "delegation.token.expiry.time.ms": "100"}
     async with broker(

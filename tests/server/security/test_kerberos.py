@@ -88,6 +88,7 @@ async def test_a_ticket_is_enough(realm: Any) -> None:
         assert caught.value.code == errors.NETWORK_EXCEPTION
 
 
+@pytest.mark.settings("sasl.kerberos.principal.to.local.rules")
 async def test_rules_change_the_name(realm: Any) -> None:
     rules = {"sasl.kerberos.principal.to.local.rules": "RULE:[1:$1]s/us/Ev/g/U,DEFAULT"}
     async with broker(**settings(realm, **rules)) as node:

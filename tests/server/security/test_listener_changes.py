@@ -70,6 +70,7 @@ async def running(credentials, more=(), disk=None):
         await node.stop()
 
 
+@pytest.mark.settings("ssl.keystore.location", "ssl.truststore.location")
 async def test_new_connections_use_changed_stores(credentials, tmp_path, caplog):
     disk, trusted = MemoryDisk(), tmp_path / "trusted.crt"
     trusted.write_text((credentials.folder / "other-ca.crt").read_text())
@@ -129,6 +130,7 @@ async def test_users_of_an_open_listener_cannot_change(credentials):
         assert (code, message.startswith(jaas), "hunter2" in message) == (INVALID_REQUEST, True, False)
 
 
+@pytest.mark.settings("ssl.allow.dn.changes", "ssl.allow.san.changes")
 @pytest.mark.parametrize(
     ("setting", "subject", "host"),
     [("ssl.allow.dn.changes", "CN=another", "127.0.0.1"), ("ssl.allow.san.changes", "CN=broker", "127.0.0.2")],

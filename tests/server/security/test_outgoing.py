@@ -86,6 +86,11 @@ def issuer(credentials):
         server.shutdown()
 
 
+@pytest.mark.settings("sasl.jaas.config")
+@pytest.mark.settings("sasl.oauthbearer.client.credentials.client.id")
+@pytest.mark.settings("sasl.oauthbearer.client.credentials.client.secret")
+@pytest.mark.settings("sasl.oauthbearer.scope", "sasl.oauthbearer.token.endpoint.url")
+@pytest.mark.settings("sasl.login.callback.handler.class", "sasl.oauthbearer.jwt.retriever.class")
 async def test_a_node_gets_its_token_from_the_issuer(credentials, issuer):
     url, requests = issuer
     trust = f'ssl.truststore.type="PEM" ssl.truststore.location="{credentials.folder}/ca.crt"'

@@ -63,6 +63,7 @@ async def broker(**settings: str) -> AsyncIterator[Node]:
         await node.stop()
 
 
+@pytest.mark.settings("sasl.enabled.mechanisms")
 async def test_clients_with_a_password_are_served() -> None:
     async with broker() as node:
         admin = Client(node, SaslLogin("PLAIN", "admin", "secret"))
@@ -119,6 +120,7 @@ async def test_rules_know_the_user() -> None:
             assert response.topics[0].error_code == code
 
 
+@pytest.mark.settings("connections.max.reauth.ms")
 async def test_a_client_logs_in_again_before_its_session_ends() -> None:
     async with broker(**{"connections.max.reauth.ms": "1500"}) as node:
         client = Client(node, SaslLogin("PLAIN", "admin", "secret"))
@@ -144,6 +146,7 @@ async def test_a_short_session() -> None:
         assert listener.accepted_count == accepted
 
 
+@pytest.mark.settings("connection.failed.authentication.delay.ms", "sasl.server.max.receive.size")
 async def test_limits_for_clients_that_are_not_authenticated() -> None:
     async with broker(
         **{"connection.failed.authentication.delay.ms": "300", "sasl.server.max.receive.size": "64"}
@@ -193,6 +196,13 @@ class Bearer:
         return int(response.session_lifetime_ms)
 
 
+@pytest.mark.settings("sasl.oauthbearer.allow.unverified.audience", "sasl.oauthbearer.allow.unverified.issuer")
+@pytest.mark.settings("sasl.oauthbearer.clock.skew.seconds")
+@pytest.mark.settings("sasl.oauthbearer.scope.claim.name", "sasl.oauthbearer.expected.audience")
+@pytest.mark.settings("sasl.oauthbearer.expected.issuer")
+@pytest.mark.settings("sasl.oauthbearer.jwks.endpoint.refresh.ms", "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms")
+@pytest.mark.settings("sasl.oauthbearer.jwks.endpoint.url")
+@pytest.mark.settings("sasl.oauthbearer.sub.claim.name", "sasl.server.callback.handler.class")
 async def test_signed_tokens_of_an_issuer(tmp_path: Path) -> None:
     key, file = ec.generate_private_key(ec.SECP256R1()), tmp_path / "keys.json"
     public = json.loads(jwt.algorithms.ECAlgorithm.to_jwk(key.public_key()))

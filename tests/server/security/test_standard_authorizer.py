@@ -39,6 +39,7 @@ async def create_topic(node: ServedNode, name: str) -> int:
     return int(response.topics[0].error_code)
 
 
+@pytest.mark.settings("authorizer.class.name")
 async def test_a_node_with_an_authorizer() -> None:
     async with served_node(**{"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:admin"}) as node:
         assert await create_topic(node, "t") == errors.TOPIC_AUTHORIZATION_FAILED

@@ -82,6 +82,8 @@ def stores(files: Files, folder: Path) -> dict[str, dict[str, str]]:
     }
 
 
+@pytest.mark.settings("ssl.key.password", "ssl.keystore.certificate.chain")
+@pytest.mark.settings("ssl.keystore.key", "ssl.keystore.password", "ssl.keystore.type")
 @pytest.mark.parametrize("form", ["file", "text", "PKCS12", "JKS"])
 async def test_key_stores(files: Files, tmp_path: Path, form: str) -> None:
     """Settings: "ssl.keystore.type", "ssl.keystore.location", "ssl.keystore.password", "ssl.key.password",
@@ -118,6 +120,8 @@ async def test_invalid_settings_are_refused(files: Files, wrong: dict[str, str],
             pass
 
 
+@pytest.mark.settings("ssl.truststore.certificates", "ssl.truststore.password")
+@pytest.mark.settings("ssl.truststore.type", "ssl.client.auth", "ssl.principal.mapping.rules")
 async def test_certificates_of_clients(files: Files) -> None:
     server = {"keystore_type": "PEM", "keystore_location": str(files.server)}
     trusted = {
@@ -136,6 +140,7 @@ async def test_certificates_of_clients(files: Files) -> None:
             await user_of(node, trusting(files.authority))
 
 
+@pytest.mark.settings("ssl.cipher.suites", "ssl.enabled.protocols")
 async def test_versions_and_cipher_suites(files: Files) -> None:
     only = {"ssl.enabled.protocols": "TLSv1.2", "ssl.cipher.suites": "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"}
     server = settings(keystore_type="PEM", keystore_location=str(files.server))
@@ -176,6 +181,7 @@ async def test_suites_choose_the_version(files: Files, suite: str, version: ssl.
                     await user_of(node, context)
 
 
+@pytest.mark.settings("ssl.protocol")
 def test_the_protocol_only_limits_clients() -> None:
     """Expected: the default versions of Java's SSLContext."""
     for enabled, newest in (("", ssl.TLSVersion.TLSv1_2), ("TLSv1.1,TLSv1.2,TLSv1.3", ssl.TLSVersion.TLSv1_3)):

@@ -54,6 +54,8 @@ class World:
         self.member = ShareMember(self.wire, "g", topic_id)
 
 
+@pytest.mark.settings("errors.deadletterqueue.auto.create.topics.enable", "errors.deadletterqueue.topic.name.prefix")
+@pytest.mark.settings("errors.deadletterqueue.copy.record.enable", "errors.deadletterqueue.topic.name", of="group")
 def test_a_topic_that_is_created_when_needed() -> None:
     config = {
         "errors.deadletterqueue.auto.create.topics.enable": "true",
@@ -78,6 +80,7 @@ def test_a_topic_that_is_created_when_needed() -> None:
         world.wire.close()
 
 
+@pytest.mark.settings("errors.deadletterqueue.group.enable", of="topic")
 @pytest.mark.parametrize("is_enabled", [False, True])
 def test_topics_must_allow_it(is_enabled: bool, caplog: pytest.LogCaptureFixture) -> None:
     with Cluster() as cluster:

@@ -111,6 +111,7 @@ def test_an_earlier_session_acquires_nothing(topic: Topic) -> None:
     assert after.fetch(max_wait_ms=10000) == [(0, 0, 1)]
 
 
+@pytest.mark.settings("share.record.lock.duration.ms", of="group")
 def test_how_long_records_are_locked(topic: Topic) -> None:
     group = topic.group(share_record_lock_duration_ms="2000")
     topic.produce(2)
@@ -125,6 +126,7 @@ def test_how_long_records_are_locked(topic: Topic) -> None:
     assert a.acknowledge(0, 0) == errors.INVALID_RECORD_STATE
 
 
+@pytest.mark.settings("share.delivery.count.limit", of="group")
 def test_the_number_of_deliveries(topic: Topic) -> None:
     a = topic.member(topic.group(share_delivery_count_limit="2"))
     topic.produce(2)
@@ -134,6 +136,7 @@ def test_the_number_of_deliveries(topic: Topic) -> None:
     assert a.fetch() == []
 
 
+@pytest.mark.settings("share.partition.max.record.locks", of="group")
 def test_the_number_of_locked_records(topic: Topic) -> None:
     a = topic.member(topic.group(share_partition_max_record_locks="100"))
     topic.produce(100, 10)
@@ -143,6 +146,7 @@ def test_the_number_of_locked_records(topic: Topic) -> None:
     assert a.fetch() == [(100, 109, 1)]
 
 
+@pytest.mark.settings("share.renew.acknowledge.enable", of="group")
 def test_renewal_can_be_disabled(topic: Topic) -> None:
     a = topic.member(topic.group(share_renew_acknowledge_enable="false"))
     topic.produce(2)
@@ -150,6 +154,7 @@ def test_renewal_can_be_disabled(topic: Topic) -> None:
     assert a.acknowledge(0, 1, RENEW) == errors.INVALID_RECORD_STATE
 
 
+@pytest.mark.settings("share.auto.offset.reset", of="group")
 def test_where_groups_begin(topic: Topic) -> None:
     produce(topic.wire, topic.name, 3, timestamp=1_600_000_000_000)
     topic.produce(2)
@@ -162,6 +167,7 @@ def test_where_groups_begin(topic: Topic) -> None:
         assert found == expected
 
 
+@pytest.mark.settings("share.isolation.level", of="group")
 def test_committed_records(topic: Topic) -> None:
     producer = Producer(topic.wire, "x", adds_itself=False)
     assert producer.send(topic.name, b"open") == errors.NONE
@@ -174,6 +180,10 @@ def test_committed_records(topic: Topic) -> None:
     assert committed.fetch(max_wait_ms=10000) == [(1, 3, 1)]  # with the marker
 
 
+@pytest.mark.settings("group.share.max.delivery.count.limit")
+@pytest.mark.settings("group.share.max.partition.max.record.locks", "group.share.max.record.lock.duration.ms")
+@pytest.mark.settings("group.share.min.delivery.count.limit")
+@pytest.mark.settings("group.share.min.partition.max.record.locks", "group.share.min.record.lock.duration.ms")
 def test_limits_for_groups() -> None:
     config = {
         "group.share.min.delivery.count.limit": "3",
@@ -210,6 +220,8 @@ def test_the_feature_can_be_disabled() -> None:
         topic.close()
 
 
+@pytest.mark.settings("group.share.delivery.count.limit", "group.share.max.share.sessions")
+@pytest.mark.settings("group.share.partition.max.record.locks", "group.share.record.lock.duration.ms")
 def test_settings_of_the_broker() -> None:
     config = {
         "group.share.delivery.count.limit": "3",

@@ -1,1 +1,4 @@
-"""Kafka's configuration keys, a module per subject: tables only, no code."""
+"""Kafka's configuration keys with their types, defaults and limits. `python -m compat.release` writes the rows.
+
+Begin with `keys.ConfigKey`, which describes the columns.
+"""

@@ -1,1 +1,0 @@
-"""Documentation of all configuration keys, one module per table. Imported when DescribeConfigs requests it."""
