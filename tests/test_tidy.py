@@ -88,7 +88,6 @@ LOG_STATE = {
     "flushing.py": "Flushing",
     "jobs.py": "LogJobs",
     "log_reader.py": "LogReader",
-    "rolling.py": "Rolling",
     "truncation.py": "Truncation",
 }
 

@@ -58,7 +58,6 @@ class LogConfig:
     """One topic's configuration. Sizes are in bytes, times in ms; -1 means no limit where Kafka defines it."""
 
     __slots__ = (
-        "after_max_ms",
         "cleanup_policy",
         "compression_gzip_level",
         "compression_lz4_level",
@@ -145,7 +144,6 @@ class LogConfig:
         """The codec of stored batches; None for the producer's."""
         self.preallocated_bytes = self.segment_bytes if self.preallocate else 0
         """The initial file size of a new segment."""
-        self.after_max_ms = self.message_timestamp_after_max_ms
         self.is_plain = (
             not self.is_compact
             and not self.is_log_append_time

@@ -9,8 +9,8 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.metadata_records import FeatureLevelRecord
 from klamm.kproto.request import LOOPBACK
 from klamm.kproto.schema import Message
-from klamm.log.dirs.dir_checkpoints import METADATA_TOPIC
 from klamm.log.disk import checkpoint
+from klamm.log.disk.checkpoint import METADATA_TOPIC
 from klamm.metadata import features
 from klamm.metadata.controller.delegation_tokens import TokenSettings
 from klamm.metadata.controller.elections import ElectionSettings

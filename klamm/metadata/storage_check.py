@@ -11,9 +11,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from klamm.kproto import records
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.uuids import uuid_text
-from klamm.log.dirs.dir_checkpoints import METADATA_TOPIC
-from klamm.log.disk.checkpoint import RECOVERY_POINT
-from klamm.log.segment.segment_names import LOG_SUFFIX
+from klamm.log.disk.checkpoint import METADATA_TOPIC, RECOVERY_POINT
+from klamm.log.segment.segment_file import LOG_SUFFIX
 from klamm.log.tools.dump.batch_walk import BatchAt, walk
 from klamm.log.tools.dump.data_files import partition_name
 from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Finding, Report

@@ -13,6 +13,7 @@ from typing import NamedTuple
 from klamm.kproto.metadata_records import FeatureLevelRecord
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import METADATA_TOPIC_ID, uuid_text
+from klamm.log.dirs.directories import write_identity
 from klamm.log.dirs.leftovers import parse_name
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.dirs.meta_properties import MetaProperties
@@ -151,7 +152,7 @@ def _format_missing(log_dirs: LogDirs, existing: MetaProperties | None, options:
         _write_quorum(metadata_dir, voters, options, log_dirs.runtime.clock.time_ms())
     for directory in log_dirs.healthy:
         if (directory_id := new_ids.get(directory.path)) is not None:
-            directory.write_meta_properties(MetaProperties(cluster_id, options.node_id, directory_id))
+            write_identity(directory, MetaProperties(cluster_id, options.node_id, directory_id))
             ids[directory.path] = directory_id
     return Storage(cluster_id, options.node_id, ids[metadata_dir.path], existing is None)
 

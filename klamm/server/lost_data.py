@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.uuids import LOST_DIR, MIGRATING_DIR, UNASSIGNED_DIR
-from klamm.log.dirs.dir_checkpoints import METADATA_TOPIC
 from klamm.log.disk import checkpoint
+from klamm.log.disk.checkpoint import METADATA_TOPIC
 from klamm.metadata.storage_format import ACCEPT_LOSS, StorageError, partitions_in
 from klamm.server.replication.directory_reports import ASSIGNMENTS_PER_REQUEST_MAX, send_assignments
 

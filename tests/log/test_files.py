@@ -14,9 +14,7 @@ from klamm.log.partition import partition_metadata
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.log.producers import producer_snapshot
 from klamm.log.producers.producer_entry import BatchMetadata, ProducerStateEntry
-from klamm.log.segment.index_entries import CorruptIndex
-from klamm.log.segment.offset_index import OffsetIndex
-from klamm.log.segment.time_index import TimeIndex
+from klamm.log.segment.indexes import CorruptIndex, OffsetIndex, TimeIndex
 from klamm.log.segment.txn_index import AbortedTxn, TxnIndex
 
 UUID = "4L6g3nShT-eMCtK--X86sw"

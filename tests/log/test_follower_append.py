@@ -87,13 +87,13 @@ def state(log: Any) -> Any:
 
 @pytest.mark.parametrize(
     ("target", "name"),
-    [(LogSegment, "append"), (ProducerState, "append"), (LeaderEpochs, "assign"), (PartitionLog, "write")],
+    [(LogSegment, "append"), (ProducerState, "append"), (LeaderEpochs, "assign"), (PartitionLog, "_write")],
 )
 @pytest.mark.parametrize("passes", [0, 1])
 def test_a_failed_append_leaves_nothing(
     lab: Any, monkeypatch: pytest.MonkeyPatch, target: Any, name: str, passes: int
 ) -> None:
-    if name == "write" and passes:
+    if name == "_write" and passes:
         pytest.skip("there is one write")
     log = lab.open()
     log.append_as_follower(fetched(lab, (0, 1), (1, 1), idempotent=True))

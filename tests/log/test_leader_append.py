@@ -17,7 +17,7 @@ from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.log.producers.producer_state import ProducerState
 from klamm.log.segment.segment import LogSegment
-from klamm.runtime.io_thread import DeferredIo
+from tests.deferred_io import DeferredIo
 
 
 def state(log: Any) -> Any:
@@ -30,7 +30,7 @@ def state(log: Any) -> Any:
 
 @pytest.mark.parametrize(
     ("target", "name"),
-    [(LogSegment, "append"), (ProducerState, "append"), (LeaderEpochs, "assign"), (PartitionLog, "write")],
+    [(LogSegment, "append"), (ProducerState, "append"), (LeaderEpochs, "assign"), (PartitionLog, "_write")],
 )
 def test_a_failed_append_leaves_nothing(lab: Any, monkeypatch: pytest.MonkeyPatch, target: Any, name: str) -> None:
     log = lab.open()

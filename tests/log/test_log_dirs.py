@@ -18,11 +18,12 @@ from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import Disk, RealDisk
 from klamm.log.disk.log_dir import LogDirError
 from klamm.log.log_config import LogConfig
-from klamm.log.partition import retention
+from klamm.log.partition import partition_log
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.entropy import SystemEntropy
-from klamm.runtime.io_thread import DeferredIo, ThreadIo
+from klamm.runtime.io_thread import ThreadIo
 from klamm.runtime.runtime import Runtime
+from tests.deferred_io import DeferredIo
 
 ID = b"\x11" * 16
 OTHER = b"\x22" * 16
@@ -223,7 +224,7 @@ def test_retention_of_many_segments_comes_in_steps(lab: Any) -> None:
     for _ in range(100):
         lab.append(log)
     lab.clock.now_ms += 2000
-    assert 0 < log.delete_old_segments(lab.clock.time_ms()) <= retention.SEGMENTS_AT_ONCE
+    assert 0 < log.delete_old_segments(lab.clock.time_ms()) <= partition_log.SEGMENTS_AT_ONCE
     dirs.check_retention(lab.clock.time_ms())
     lab.clock.advance(0)
     assert (len(log.segments), log.log_start_offset) == (1, 100)

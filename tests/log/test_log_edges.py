@@ -10,7 +10,7 @@ from klamm.log.disk.disk import RealDisk
 from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.producers import producer_state
 from klamm.log.producers.producer_state import ProducerState, read_marker
-from klamm.runtime.io_thread import DeferredIo
+from tests.deferred_io import DeferredIo
 from tests.log.test_truncation import fetched, offsets
 
 

@@ -15,7 +15,7 @@ from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
 from klamm.log.segment import segment_file
 from klamm.log.segment.open_segments import OpenSegments
 from klamm.log.segment.segment import LogSegment
-from klamm.runtime.io_thread import DeferredIo
+from tests.deferred_io import DeferredIo
 
 SEGMENTS = 120
 OPEN_MAX = 10

@@ -17,7 +17,7 @@ from klamm.kproto.records import Record, build_batch
 from klamm.log.log_config import LogConfig
 from klamm.log.partition.validation import COORDINATOR
 from klamm.log.segment.txn_index import AbortedTxn
-from klamm.runtime.io_thread import DeferredIo
+from tests.deferred_io import DeferredIo
 
 
 def offsets(data: Any) -> list[tuple[int, int]]:

@@ -13,7 +13,7 @@ from klamm.kproto.records import CONTROL_ABORT, CONTROL_COMMIT, Record, build_ba
 from klamm.log.partition.validation import COORDINATOR
 from klamm.log.producers import producer_replay, producer_snapshot, producer_state
 from klamm.log.producers.producer_state import ProducerState
-from klamm.runtime.io_thread import DeferredIo
+from tests.deferred_io import DeferredIo
 from tests.log.test_aborted_reads import end
 
 PRODUCERS = 4

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from klamm.log.log_config import LogConfig
-from klamm.runtime.io_thread import DeferredIo
+from tests.deferred_io import DeferredIo
 
 
 @pytest.mark.settings("index.interval.bytes", "segment.index.bytes", of="topic")

@@ -17,8 +17,9 @@ from klamm.log.disk.disk import RealDisk
 from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.log_dir import TooManyOpenFiles
 from klamm.log.log_config import LogConfig
-from klamm.log.partition import leader_append, validation
-from klamm.runtime.io_thread import DeferredIo, LanesIo
+from klamm.log.partition import validation
+from klamm.runtime.io_thread import LanesIo
+from tests.deferred_io import DeferredIo
 
 ID = bytes(range(16))
 
@@ -102,9 +103,9 @@ def test_every_way_to_append_as_leader_comes_after_the_cut(lab: Any, is_prepared
     now_ms = lab.clock.time_ms()
     if is_prepared:
         batch = validation.prepare(lab.batch(), validation.CLIENT, log.config, now_ms)
-        appended = leader_append.append_prepared(log, batch, 2, now_ms)
+        appended = log.append_prepared(batch, 2, now_ms)
     else:
-        appended = leader_append.append(log, lab.batch(), 2, now_ms, validation.CLIENT)
+        appended = log.append_as_leader(lab.batch(), 2, now_ms=now_ms)
     assert appended.base_offset == 3
     flusher.run_all()
     log.advance_high_watermark()
@@ -334,7 +335,7 @@ def test_a_snapshot_that_is_written_again_does_not_outlive_a_truncation(lab: Any
     for number in range(4):
         lab.append(log, lab.batch(producer_id=1, producer_epoch=0, base_sequence=number))
     log.log_dir.flusher = flusher = DeferredIo()
-    log.rolling.take_snapshot(log, 4)
+    log.take_snapshot(4)
     log.truncate_to(2, wait=False)
     disk.fail("create", errno.EMFILE, path="*.snapshot*")
     flusher.run_all()

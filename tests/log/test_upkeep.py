@@ -12,7 +12,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.log.disk.disk import RealDisk
 from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.log_config import INT64_MAX
-from klamm.runtime.io_thread import DeferredIo
+from tests.deferred_io import DeferredIo
 
 HOUR = 3_600_000
 

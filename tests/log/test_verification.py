@@ -8,8 +8,7 @@ import pytest
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.log.producers.producer_state import ProducerState
-from klamm.log.producers.verification import Verification
+from klamm.log.producers.producer_state import ProducerState, Verification
 
 PRODUCER = 5
 

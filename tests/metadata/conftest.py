@@ -29,12 +29,13 @@ from klamm.metadata.node_start import MetadataSettings
 from klamm.metadata.record_codec import decode_record
 from klamm.metadata.storage_format import FormatOptions, open_storage
 from klamm.runtime.entropy import SeededEntropy
-from klamm.runtime.io_thread import DeferredIo, InlineIo
+from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.network import TcpNetwork
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
 from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.network.controller_channel import ControllerChannel
+from tests.deferred_io import DeferredIo
 
 START_MS = 1_700_000_000_000
 

@@ -28,7 +28,7 @@ from klamm.metadata.raft import election_state
 from klamm.metadata.raft.voters import Voter
 from klamm.metadata.snapshot_file import decode_snapshot, encode_snapshot
 from klamm.metadata.storage_format import FormatOptions, StorageError
-from klamm.runtime.io_thread import DeferredIo
+from tests.deferred_io import DeferredIo
 
 METADATA_DIR = "/data/__cluster_metadata-0"
 

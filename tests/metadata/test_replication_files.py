@@ -13,9 +13,10 @@ from klamm.metadata.metadata_log import metadata_log_config
 from klamm.metadata.raft.replica_events import Truncate
 from klamm.metadata.replication import MetadataReplication
 from klamm.runtime.entropy import SeededEntropy
-from klamm.runtime.io_thread import DeferredIo, InlineIo
+from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
+from tests.deferred_io import DeferredIo
 
 
 def test_the_log_of_a_former_leader_with_pending_writes_is_truncated() -> None:

@@ -17,12 +17,12 @@ from klamm.registry.parsed import SchemaParser
 from klamm.registry.schema_store import COMMIT_MS, WAIT_MS, SchemaStore
 from klamm.registry.state import RegistryState
 from klamm.registry.stored_schema import SchemaContent
-from klamm.runtime.io_thread import DeferredIo
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
 from tests.coordinators.group_lab import FakePartition
 from tests.counting import bytecodes
+from tests.deferred_io import DeferredIo
 from tests.registry.recorded import Registry
 
 INT = {"schema": '"int"'}

@@ -11,7 +11,8 @@ from collections.abc import Callable
 
 import pytest
 
-from klamm.runtime.io_thread import DeferredIo, InlineIo, LanesIo, ThreadIo
+from klamm.runtime.io_thread import InlineIo, LanesIo, ThreadIo
+from tests.deferred_io import DeferredIo
 
 
 async def test_thread_keeps_the_order_and_returns_to_the_loop() -> None:

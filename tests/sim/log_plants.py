@@ -9,10 +9,8 @@ from typing import Any
 from klamm.log.disk.faulty_disk import FaultyDisk, FaultyFile
 from klamm.log.partition import flushing, valid_part
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
-from klamm.log.partition.file_cut import FileCut
-from klamm.log.partition.flushing import Flushing
 from klamm.log.partition.partition_log import PartitionLog
-from klamm.log.partition.truncation import Truncation
+from klamm.log.partition.truncation import FileCut, Truncation
 from klamm.log.segment.segment import LogSegment
 from klamm.runtime.reply import Reply
 
@@ -89,30 +87,34 @@ def retry_a_failed_fsync() -> AbstractContextManager[None]:
 def answer_before_the_fsync() -> AbstractContextManager[None]:
     """With `flush.messages=1` the producer is answered while the sync still runs."""
 
-    flush = Flushing.flush
+    flush = PartitionLog.flush
 
-    def answering(self: Flushing, log: PartitionLog, required_offset: int = 0) -> Any:
-        reply = flush(self, log, required_offset)
+    def answering(log: PartitionLog, required_offset: int = 0) -> Any:
+        reply = flush(log, required_offset)
         if not reply.is_resolved:
-            self.waiters.clear()
+            log.flushing.waiters.clear()
             reply.resolve(None)
         return reply
 
-    return _patched(Flushing, "flush", answering)
+    return _patched(PartitionLog, "flush", answering)
 
 
 @contextmanager
 def trust_the_epochs_file() -> Iterator[None]:
     """A truncation leaves leader-epoch-checkpoint to the next flush, and a start after a crash believes it."""
-    begin = FileCut.__init__
+    shorten = PartitionLog._shorten
 
-    def without_epochs(self: FileCut, log: PartitionLog, *args: Any) -> None:
-        is_dirty = log.epochs.dirty
-        begin(self, log, *args)
-        log.epochs.dirty = is_dirty
-        self._epochs = None
+    def without_epochs(log: PartitionLog, *args: Any) -> FileCut:
+        cut = shorten(log, *args)
+        if cut.epochs is not None:
+            log.epochs.mark_unwritten()
+        cut.epochs = None
+        return cut
 
-    with _patched(FileCut, "__init__", without_epochs), _patched(LeaderEpochs, "doubt_from", lambda self, offset: None):
+    with (
+        _patched(PartitionLog, "_shorten", without_epochs),
+        _patched(LeaderEpochs, "doubt_from", lambda self, offset: None),
+    ):
         yield
 
 

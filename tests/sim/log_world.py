@@ -267,7 +267,7 @@ class World:
         if rng.random() < 0.05:
             self._begin_epoch(topic)
         if log.truncation.cuts:
-            log.truncation.settle(log)  # as an append does: what is sent depends on the producers
+            log.truncation.settle()  # as an append does: what is sent depends on the producers
         resent = self._resent[topic]
         if resent and rng.random() < 0.06:
             self._append_again(log, ledger, rng.choice(resent))

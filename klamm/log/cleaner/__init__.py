@@ -1,1 +1,4 @@
-"""Log compaction: which records are removed, by which rules, and by which thread or process (docs/compaction.md)."""
+"""Log compaction removes the records that later ones have replaced (docs/compaction.md).
+
+Begin with `log_cleaner.py`, which chooses the logs and the threads; `cleaning.py` is one pass over a log.
+"""

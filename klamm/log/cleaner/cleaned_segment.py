@@ -11,15 +11,14 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.records import NO_TIMESTAMP
 from klamm.log.partition.swap import CLEANED_SUFFIX
-from klamm.log.segment.offset_index import OffsetIndex
-from klamm.log.segment.segment_names import (
+from klamm.log.segment.indexes import OffsetIndex, TimeIndex
+from klamm.log.segment.segment_file import (
     LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,
     TIME_INDEX_SUFFIX,
     TXN_INDEX_SUFFIX,
     file_stem,
 )
-from klamm.log.segment.time_index import TimeIndex
 from klamm.log.segment.txn_index import encode
 
 if TYPE_CHECKING:

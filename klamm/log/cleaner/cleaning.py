@@ -30,7 +30,7 @@ from klamm.log.cleaner.offset_map import OffsetMap, map_key
 from klamm.log.cleaner.plan import CleaningPlan, PlannedSegment, grouped
 from klamm.log.cleaner.record_filter import iter_keys, put_keys
 from klamm.log.cleaner.txns import CleanedTransactions
-from klamm.log.segment.segment_names import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_stem
+from klamm.log.segment.segment_file import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_stem
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk

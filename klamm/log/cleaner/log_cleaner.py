@@ -15,13 +15,12 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.errors import KafkaError
 from klamm.log.cleaner import metrics as cleaner_metrics
-from klamm.log.cleaner.candidates import Candidates
-from klamm.log.cleaner.clean_offsets import CleanOffsets
+from klamm.log.cleaner.candidates import Candidates, CleanOffsets
 from klamm.log.cleaner.cleaning import ChildEnded, CleanedGroup, Pass
 from klamm.log.cleaner.metrics import CleanerMetrics
+from klamm.log.cleaner.offset_map import OffsetMap
 from klamm.log.cleaner.plan import CleanerSettings, Dirtiness, planning
 from klamm.log.cleaner.throttle import Throttle
-from klamm.log.cleaner.worker import Cleaning, CleaningAborted, Worker
 from klamm.log.disk import checkpoint
 from klamm.log.log_config import INT64_MAX
 from klamm.log.partition import swap
@@ -29,18 +28,95 @@ from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.steps import Lane
 
 if TYPE_CHECKING:
-    from klamm.log.cleaner.child import CleanerChild
+    from klamm.log.cleaner.child import ChildPass, CleanerChild
     from klamm.log.cleaner.plan import CleaningPlan
     from klamm.log.dirs.log_dirs import LogDirs
     from klamm.log.disk.checkpoint import TopicPartition
     from klamm.log.disk.log_dir import LogDir
     from klamm.log.partition.partition_log import PartitionLog
+    from klamm.log.segment.segment import LogSegment
+    from klamm.runtime.clock import Timer
     from klamm.runtime.io_thread import IoThread
 
 _logger = logging.getLogger(__name__)
 
 CHILD_FROM_BYTES: Final = 2 << 20
 """A smaller pass runs on the cleaner thread: a child process takes longer to start."""
+
+
+class CleaningAborted(Exception):
+    """The log of a running pass has changed, or the cleaner stops."""
+
+
+class Worker:
+    """One cleaner thread."""
+
+    def __init__(self, thread: IoThread, lane: Lane, settings: CleanerSettings) -> None:
+        self.thread = thread
+        self.lane = lane
+        """For its work on the event loop."""
+        self.child: CleanerChild | None = None
+        self.map = OffsetMap(settings.map_bytes, settings.load_factor)
+        self.cleaning: Cleaning | None = None
+        self.timer: Timer | None = None
+        self.is_stopped = False
+
+    def stop(self) -> None:
+        """Abort the running pass, and start no other."""
+        self.is_stopped = True
+        self.lane.close()
+        if self.timer is not None:
+            self.timer.cancel()
+        if self.cleaning is not None:
+            self.cleaning.is_aborted = True
+
+    def close(self) -> None:
+        """Wait for the thread, and end the child process."""
+        self.thread.close()
+        if self.child is not None:
+            self.child.close()
+
+
+class Cleaning:
+    """A running pass over a log."""
+
+    def __init__(self, key: TopicPartition, log: PartitionLog, dirt: Dirtiness, segments: list[LogSegment]) -> None:
+        self.key = key
+        self.log = log
+        self.dirt = dirt
+        self.segments = {segment.base_offset: (segment, segment.size) for segment in segments}
+        """The segments that are not replaced yet, with their sizes at the start of the pass."""
+        self.run: Pass | ChildPass
+        self.steps: Generator[CleanedGroup, None, None] = _no_groups()
+        self.group: CleanedGroup | None = None
+        self.is_aborted = False
+
+    def step(self) -> None:
+        """Clean the next group, on the cleaner's thread. After the last one, sync the names of the replaced segments.
+
+        Otherwise a crash could undo the renames of segments that the checkpoint declares clean.
+        """
+        self.group = next(self.steps, None)
+        if self.group is None:
+            self.log.log_dir.disk.fsync_directory(self.log.directory)
+
+    def is_as_planned(self) -> bool:
+        """Whether the log still has all segments that are not replaced yet, with the same sizes.
+
+        A running truncation may read them.
+        """
+        log = self.log
+        if log.truncation.cuts:
+            return False
+        there = {segment.base_offset: segment for segment in log.segments}
+        return all(
+            there.get(base_offset) is segment and segment.size == size and segment is not log.active_segment
+            for base_offset, (segment, size) in self.segments.items()
+        )
+
+
+def _no_groups() -> Generator[CleanedGroup, None, None]:
+    yield from ()
 
 
 class LogCleaner:

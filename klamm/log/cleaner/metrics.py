@@ -44,11 +44,8 @@ class CleanerMetrics:
         "bytes_read",
         "bytes_written",
         "clean_time_secs",
-        "cleaner_recopy_percent",
         "dead_thread_count",
         "last_run_ms",
-        "max_buffer_utilization_percent",
-        "max_clean_time_secs",
         "max_compaction_delay_secs",
         "max_dirty_percent",
         "runs",
@@ -62,11 +59,8 @@ class CleanerMetrics:
         self.dead_thread_count = 0
         self.last_run_ms = 0
         """When a cleaner thread last checked all logs, in ms since 1970."""
-        self.max_buffer_utilization_percent = 0
-        self.max_clean_time_secs = 0.0
         self.max_compaction_delay_secs = 0
         self.max_dirty_percent = 0
-        self.cleaner_recopy_percent = 0
         self.uncleanable_bytes: dict[str, int] = {}
         """By log directory, like `uncleanable_partitions_count`."""
         self.uncleanable_partitions_count: dict[str, int] = {}
@@ -76,10 +70,7 @@ class CleanerMetrics:
         self.runs += 1
         self.bytes_read += stats.bytes_read
         self.bytes_written += stats.bytes_written
-        self.max_buffer_utilization_percent = int(100 * stats.buffer_utilization)
         self.clean_time_secs += stats.elapsed_ms / 1000
-        self.max_clean_time_secs = stats.elapsed_ms / 1000
-        self.cleaner_recopy_percent = int(100 * stats.bytes_written / max(stats.bytes_read, 1))
 
 
 def describe(name: str, first_offset: int, end_offset: int, segments: int, stats: CleaningStats) -> str:

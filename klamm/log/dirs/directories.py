@@ -1,15 +1,24 @@
-"""The log directories of a node without their partitions: identity and health."""
+"""The log directories of a node without their partitions: identity, health, and how they were last shut down.
+
+Their `meta.properties` must match before anything in them is used. A directory with an unreadable identity is taken
+offline. A directory of another node prevents the start.
+"""
 
 from __future__ import annotations
 
+import logging
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from klamm.log.dirs.dir_identity import identify, open_all
-from klamm.log.dirs.meta_properties import MetaProperties
-from klamm.log.disk.log_dir import LogDir, LogDirError
+from klamm.log.dirs import meta_properties
+from klamm.log.dirs.meta_properties import InvalidMetaProperties, MetaProperties, MissingIdentity
+from klamm.log.disk.log_dir import UNKNOWN_BROKER_EPOCH, LogDir, LogDirError
 
 if TYPE_CHECKING:
     from klamm.runtime.entropy import Entropy
+
+
+_logger = logging.getLogger(__name__)
 
 
 class Directories:
@@ -22,6 +31,10 @@ class Directories:
         """Path to directory id of every formatted directory that is online."""
         self.cordoned: frozenset[str] = frozenset()
         """Paths of the directories that get no new partitions (KIP-1066)."""
+        self.previous_broker_epoch = UNKNOWN_BROKER_EPOCH
+        """The broker epoch stored by the last clean shutdown, for BrokerRegistration; -1 after an unclean one."""
+        self._is_clean: dict[str, bool] | None = None
+        self._clean_epochs: dict[str, int] = {}
 
     def open(self) -> MetaProperties | None:
         """Lock the directories and read their identity; None if none is formatted.
@@ -29,9 +42,9 @@ class Directories:
         A directory that cannot be used is offline from the start, unless it is the only one. Raises LogDirError,
         InvalidMetaProperties.
         """
-        opened = open_all(self.directories)
+        opened = _open_all(self.directories)
         try:
-            properties, self.directory_ids = identify(opened, self.entropy)
+            properties, self.directory_ids = _identify(opened, self.entropy)
             if not self.online:
                 reasons = "; ".join(f"{directory.path}: {directory.reason}" for directory in self.failed)
                 raise LogDirError(f"no log directory can be used: {reasons}")
@@ -46,8 +59,37 @@ class Directories:
         for directory in self.healthy:
             if directory.path not in self.directory_ids:
                 directory_id = self.entropy.uuid()
-                directory.write_meta_properties(MetaProperties(cluster_id, node_id, directory_id))
+                write_identity(directory, MetaProperties(cluster_id, node_id, directory_id))
                 self.directory_ids[directory.path] = directory_id
+
+    def take_clean_shutdowns(self) -> dict[str, bool]:
+        """Which directories were shut down cleanly, by path. The first call removes the files that say so."""
+        if self._is_clean is None:
+            self._is_clean = {}
+            epochs: set[int | None] = set()
+            for directory in self.directories:
+                broker_epoch = None
+                if directory.failure is not None:
+                    _logger.error("log directory %s is offline: %s", directory.path, directory.reason)
+                else:
+                    try:
+                        broker_epoch = directory.take_clean_shutdown()
+                    except OSError as error:
+                        directory.fail(error)
+                self._is_clean[directory.path] = broker_epoch is not None
+                if broker_epoch is not None:
+                    self._clean_epochs[directory.path] = broker_epoch
+                if directory.holds_partitions:
+                    epochs.add(broker_epoch)
+            # As in Kafka, the epoch counts only if it is the same in every directory.
+            epoch = epochs.pop() if len(epochs) == 1 else None
+            self.previous_broker_epoch = UNKNOWN_BROKER_EPOCH if epoch is None else epoch
+        return self._is_clean
+
+    def _restore_clean_shutdown(self, directory: LogDir) -> None:
+        """Write the removed file again, as nothing in the directory has changed. Raises OSError."""
+        if directory.path in self._clean_epochs:
+            directory.write_clean_shutdown(self._clean_epochs[directory.path])
 
     @property
     def healthy(self) -> list[LogDir]:
@@ -80,5 +122,69 @@ class Directories:
         return sorted((self.directory_ids[d.path] for d in self.online if d.path in self.cordoned), key=_signed)
 
 
+def write_identity(directory: LogDir, properties: MetaProperties) -> None:
+    """Replace the directory's `meta.properties`. Raises OSError."""
+    meta_properties.write(directory.disk, f"{directory.path}/{meta_properties.FILE}", properties)
+
+
 def _signed(directory_id: bytes) -> tuple[int, int]:
     return int.from_bytes(directory_id[:8], "big", signed=True), int.from_bytes(directory_id[8:], "big", signed=True)
+
+
+def _open_all(directories: Sequence[LogDir]) -> list[LogDir]:
+    """Lock the directories; returns those that can be used. Raises LogDirError, and then releases them all."""
+    opened: list[LogDir] = []
+    seen = set()
+    try:
+        for directory in directories:
+            path = directory.path.rstrip("/")
+            if path in seen:
+                raise LogDirError(f"log.dirs contains {directory.path} twice")
+            seen.add(path)
+            directory.open()
+            if directory.failure is None:
+                opened.append(directory)
+    except BaseException:
+        for directory in opened:
+            directory.release()
+        raise
+    return opened
+
+
+def _identify(opened: Sequence[LogDir], entropy: Entropy) -> tuple[MetaProperties | None, dict[str, bytes]]:
+    """Read every `meta.properties`; returns its content, and path to directory id of the formatted directories.
+
+    Adds a directory id where an old file has none. Raises LogDirError.
+    """
+    identity: MetaProperties | None = None
+    first = ""
+    ids: dict[str, bytes] = {}
+    for directory in opened:
+        try:
+            properties = meta_properties.read(directory.disk, f"{directory.path}/{meta_properties.FILE}")
+            if properties is None:
+                continue
+            directory_id = properties.directory_id
+            if directory_id is None:
+                directory_id = entropy.uuid()
+                write_identity(directory, properties._replace(directory_id=directory_id))
+        except MissingIdentity as error:
+            raise LogDirError(str(error)) from None
+        except (InvalidMetaProperties, OSError) as error:
+            directory.failure = error if isinstance(error, OSError) else OSError(str(error))
+            directory.release()
+            continue
+        if identity is not None and (identity.cluster_id, identity.node_id) != (
+            properties.cluster_id,
+            properties.node_id,
+        ):
+            raise LogDirError(
+                f"{directory.path} belongs to node {properties.node_id} of cluster {properties.cluster_id}, "
+                f"{first} to node {identity.node_id} of cluster {identity.cluster_id}"
+            )
+        if directory_id in ids.values():
+            raise LogDirError(f"{directory.path} has the directory id of another log directory")
+        ids[directory.path] = directory_id
+        if identity is None:
+            identity, first = properties, directory.path
+    return identity, ids

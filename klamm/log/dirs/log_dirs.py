@@ -8,34 +8,31 @@ takes its partitions offline; the others keep working.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.log.dirs.clean_shutdowns import CleanShutdowns
+from klamm.kproto.uuids import LOST_DIR, UNASSIGNED_DIR
 from klamm.log.dirs.deleted_partitions import DeletedPartitions
-from klamm.log.dirs.dir_checkpoints import METADATA_TOPIC
 from klamm.log.dirs.directories import Directories
-from klamm.log.dirs.directory_choice import candidates
-from klamm.log.dirs.leftovers import begin_delete
-from klamm.log.dirs.loaded_logs import LoadedLogs
+from klamm.log.dirs.leftovers import begin_delete, leave_alone, make_stray
 from klamm.log.dirs.loading import Loading, Progress
-from klamm.log.dirs.log_dir_description import LogDirDescription
 from klamm.log.dirs.meta_properties import MetaProperties
-from klamm.log.dirs.rounds import Rounds
-from klamm.log.dirs.survey import REFILLING, AssignedDirectory, Survey
+from klamm.log.dirs.survey import REFILLING, AssignedDirectory, Survey, take_offline
 from klamm.log.disk import checkpoint
-from klamm.log.disk.log_dir import UNKNOWN_BROKER_EPOCH, LogDir
+from klamm.log.disk.checkpoint import METADATA_TOPIC
+from klamm.log.disk.log_dir import UNKNOWN_BROKER_EPOCH, LogDir, LogDirError
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery
 from klamm.log.partition.partition_metadata import InconsistentTopicId
 from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import do_at_once
+from klamm.runtime.steps import Lane, do_at_once
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.compaction import Cleaner
+    from klamm.log.disk.checkpoint import TopicPartition
     from klamm.log.disk.disk import Disk
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.runtime.entropy import Entropy
@@ -44,7 +41,45 @@ if TYPE_CHECKING:
 
 _logger = logging.getLogger(__name__)
 
-TopicPartition = checkpoint.TopicPartition
+_LOGS_PER_STEP: Final = 8
+_CHECKPOINTED: Final[dict[str, Callable[[PartitionLog], int | None]]] = {
+    checkpoint.RECOVERY_POINT: lambda log: log.recovery_point,
+    checkpoint.HIGH_WATERMARK: lambda log: log.high_watermark,
+    checkpoint.LOG_START_OFFSET: lambda log: (
+        log.log_start_offset if log.log_start_offset > log.segments[0].base_offset else None
+    ),
+}
+"""The entry of a log in each checkpoint. The start offset needs none if the name of the first segment shows it."""
+
+
+class LogDirDescription(NamedTuple):
+    """For DescribeLogDirs. `partitions` maps (topic, partition) to (size in bytes, end offset)."""
+
+    path: str
+    error: int
+    total_bytes: int
+    usable_bytes: int
+    partitions: dict[TopicPartition, tuple[int, int]]
+
+
+class Cleaner(Protocol):
+    """What the directories need of the log cleaner, which depends on them (`cleaner/log_cleaner.py`)."""
+
+    def does_retention_of(self, log: PartitionLog) -> bool:
+        """Whether the cleaner deletes old segments of a log."""
+        ...
+
+    def forget(self, key: TopicPartition) -> None:
+        """A partition is being deleted."""
+        ...
+
+    def log_was_cut(self, log_dir: LogDir) -> None:
+        """Logs of a directory were truncated. Raises OSError."""
+        ...
+
+    def close(self) -> None:
+        """Stop compacting, before the logs are closed."""
+        ...
 
 
 class LogDirs(Directories):
@@ -79,16 +114,19 @@ class LogDirs(Directories):
         super().__init__(directories, entropy)
         for directory in self.directories:
             directory.on_recovery_point_lowered = self._recovery_point_lowered
+            directory.checkpoints.offsets_of_logs = partial(self._checkpoint_offsets, directory)
         self.logs: dict[TopicPartition, PartitionLog] = {}
         self.futures: dict[TopicPartition, PartitionLog] = {}
         """The new logs of partitions that move to another directory (`future_log.py`)."""
+        self.logs_in: dict[LogDir, dict[TopicPartition, PartitionLog]] = {directory: {} for directory in directories}
+        """Both kinds of logs, by directory."""
         self._deleted = DeletedPartitions(self.directories)
-        self._rounds = Rounds(self.logs, runtime.steps)
+        self._rounds = Lane(runtime.steps)
+        self._running_rounds: set[str] = set()
         self.metadata_log: PartitionLog | None = None
         self._obsolete: set[str] = set()
         self.cleaner: Cleaner | None = None
         """Compacts these logs; closed with them."""
-        self._clean_shutdowns = CleanShutdowns(self.directories)
         self.on_offline: Callable[[LogDir, bytes | None, list[PartitionLog]], None] | None = None
         """Called with a directory that has failed, its id, and the logs that were in it."""
         self._is_loaded = False
@@ -101,15 +139,6 @@ class LogDirs(Directories):
         for directory in self.healthy:
             directory.on_failure = self._on_failure
         return properties
-
-    def take_clean_shutdowns(self) -> dict[str, bool]:
-        """Which directories were shut down cleanly, by path. The first call removes the files that say so."""
-        return self._clean_shutdowns.take()
-
-    @property
-    def previous_broker_epoch(self) -> int:
-        """The broker epoch stored by the last clean shutdown, for BrokerRegistration; -1 after an unclean one."""
-        return self._clean_shutdowns.broker_epoch
 
     def load(
         self,
@@ -149,22 +178,75 @@ class LogDirs(Directories):
 
     def finish_load(self, loading: Loading) -> None:
         """The last part of `load`. Raises LogDirError, and any other error that prevents the start."""
-        loaded = LoadedLogs(self, loading)
-        loaded.take_over()
+        if loading.start_error is not None:
+            raise loading.start_error
+        for directory, error in loading.failures:
+            take_offline(directory, error)
+        for log in loading.logs:
+            if log.log_dir.failure is None:
+                self._add_loaded(log, loading)
+        for directory, name, parsed in loading.strays:
+            if directory.failure is None:
+                _make_stray(directory, name, parsed.topic, parsed.partition, "is unknown to the metadata")
+        for future in loading.futures:
+            self._add_loaded_future(future)
         self._is_loaded = True
         for directory in self.directories:
             directory.checkpoints.is_complete = True
         for plan in loading.plans:
             known = plan.recovery_points.keys() | plan.log_starts.keys() | plan.high_watermarks.keys()
-            self._deleted.note_stale(plan.directory, known - plan.directory.all_logs().keys())
-        for directory in loaded.directories_to_lower():
-            self._recovery_point_lowered(directory)
+            self._deleted.note_stale(plan.directory, known - self._all_logs(plan.directory).keys())
+        for plan in loading.plans:
+            logs = [log for log in (*loading.logs, *loading.futures) if log.log_dir is plan.directory]
+            if any(log.recovery_point < plan.recovery_points.get((log.topic, log.partition), 0) for log in logs):
+                self._recovery_point_lowered(plan.directory)  # it must not cover records that are appended from now on
+
+    def _add_loaded(self, log: PartitionLog, loading: Loading) -> None:
+        """Serve a loaded log. If two directories have the partition, the metadata decides, unless one is empty."""
+        other = self.get(log.topic, log.partition)
+        if other is None:
+            self.add(log)
+            return
+        home = loading.assigned_directory_of(log)
+        if bool(log.log_end_offset) != bool(other.log_end_offset) or home == LOST_DIR:
+            is_other_valid = other.log_end_offset >= log.log_end_offset
+        elif log.topic_id is None or other.topic_id is None:
+            is_other_valid = other.topic_id is not None  # the log with a topic id was the one in use
+        else:
+            homes = [self.directory_ids[one.log_dir.path] == home for one in (other, log)]
+            if not any(homes):
+                raise LogDirError(
+                    f"{log.topic}-{log.partition} is in {other.log_dir.path} and in {log.log_dir.path}: "
+                    "delete the one in the directory that failed last"
+                )
+            is_other_valid = homes[0]
+        if is_other_valid:
+            _set_aside(log)
+            return
+        del self.logs_in[other.log_dir][other.topic, other.partition]
+        _set_aside(other)
+        self.add(log)
+
+    def _add_loaded_future(self, future: PartitionLog) -> None:
+        """Continue the move of a partition, if its current log is still the one that moves."""
+        current = self.get(future.topic, future.partition)
+        if (
+            current is not None
+            and current.topic_id == future.topic_id
+            and current.log_dir is not future.log_dir
+            and future.log_dir.failure is None
+            and (future.topic, future.partition) not in self.futures
+        ):
+            self.add_future(future)
+        else:
+            future.close_files()
+            leave_alone(future.directory)
 
     def open_metadata_log(self, config: LogConfig, directory: LogDir | None = None) -> PartitionLog:
         """The log of `__cluster_metadata-0`, by default in the first directory. After `open`. Raises OSError."""
         directory = directory or self.directories[0]
         key = (METADATA_TOPIC, 0)
-        self.metadata_log = directory.metadata_log = recovery.open_log(
+        self.metadata_log = recovery.open_log(
             directory,
             f"{directory.path}/{METADATA_TOPIC}-0",
             METADATA_TOPIC,
@@ -187,12 +269,12 @@ class LogDirs(Directories):
     def add(self, log: PartitionLog) -> None:
         """Serve a partition with `log` from now on."""
         key = log.topic, log.partition
-        self.logs[key] = log.log_dir.logs[key] = log
+        self.logs[key] = self.logs_in[log.log_dir][key] = log
 
     def add_future(self, log: PartitionLog) -> None:
         """Move a partition to another directory by filling `log`."""
         key = log.topic, log.partition
-        self.futures[key] = log.log_dir.logs[key] = log
+        self.futures[key] = self.logs_in[log.log_dir][key] = log
 
     def get(self, topic: str, partition: int) -> PartitionLog | None:
         """The log of a partition; None if it is not on this node."""
@@ -221,7 +303,7 @@ class LogDirs(Directories):
             except InconsistentTopicId as error:
                 raise KafkaError(errors.INCONSISTENT_TOPIC_ID, str(error)) from None
             return log
-        for directory in candidates(self, topic, partition, directory_id):
+        for directory in self._candidates(topic, partition, directory_id):
             try:
                 if (other := directory.other_case_of(f"{topic}-{partition}")) is not None:
                     reason = f"{directory.path} ignores the case of names, and has {other}: delete one of the topics"
@@ -242,6 +324,27 @@ class LogDirs(Directories):
             self.add(log)
             return log
         raise KafkaError(errors.KAFKA_STORAGE_ERROR, f"no log directory is online for {topic}-{partition}")
+
+    def _candidates(self, topic: str, partition: int, directory_id: bytes | None) -> list[LogDir]:
+        """The directories for a partition that is not on this node, best first. Raises KafkaError: KAFKA_STORAGE_ERROR.
+
+        As in Kafka, if the directory named by the metadata is gone (its disk was replaced, or it was removed from
+        `log.dirs`), the replica starts empty in another one. But while a directory is offline, it may be there.
+        """
+        if directory_id is not None and directory_id != UNASSIGNED_DIR:
+            named = [d for d in self.online if self.directory_ids.get(d.path) == directory_id]
+            if named:
+                return named
+            if self.failed:
+                offline = ", ".join(directory.path for directory in self.failed)
+                raise KafkaError(
+                    errors.KAFKA_STORAGE_ERROR, f"{topic}-{partition} may be in {offline}, which is offline"
+                )
+        # The fewest logs first, without cordoned directories (KIP-1066). As in Kafka, a single directory takes every
+        # partition, and so does the first one if all are cordoned: the controller then assigns no partitions.
+        online = self.online
+        free = [directory for directory in online if directory.path not in self.cordoned]
+        return sorted(free, key=lambda directory: len(self.logs_in[directory])) or online[:1]
 
     def end_refill(self, topic: str, partition: int) -> None:
         """The log of a lost replica counts again. Raises KAFKA_STORAGE_ERROR."""
@@ -277,7 +380,7 @@ class LogDirs(Directories):
     def discard(self, log: PartitionLog) -> None:
         """Delete a log that no longer serves a partition. Raises KAFKA_STORAGE_ERROR."""
         directory, name = log.log_dir, log.directory.rpartition("/")[2]
-        directory.logs.pop((log.topic, log.partition), None)
+        self.logs_in[directory].pop((log.topic, log.partition), None)
         self._deleted.add(log)
         try:
             log.close_files()  # first: a drive of Windows does not rename a directory with an open file
@@ -299,15 +402,15 @@ class LogDirs(Directories):
         """Close everything in a directory that has failed, so that it can be unmounted."""
         directory_id = self.directory_ids.pop(directory.path, None)
         gone = []
-        for key, log in list(directory.logs.items()):
+        for key, log in list(self.logs_in[directory].items()):
             log.close_files()
             if self.logs.get(key) is log:
                 gone.append(self.logs.pop(key))
             elif self.futures.get(key) is log:
                 del self.futures[key]
-        directory.logs.clear()
-        if directory.metadata_log is not None:
-            directory.metadata_log.close_files()
+        self.logs_in[directory].clear()
+        if self.metadata_log is not None and self.metadata_log.log_dir is directory:
+            self.metadata_log.close_files()
         directory.release()
         if self.on_offline is not None:
             self.on_offline(directory, directory_id, gone)
@@ -330,6 +433,15 @@ class LogDirs(Directories):
         for directory in self.healthy:
             directory.checkpoints.write((name,))
 
+    def _all_logs(self, directory: LogDir) -> dict[TopicPartition, PartitionLog]:
+        """Every log in a directory, including the metadata log."""
+        logs, own = self.logs_in[directory], self.metadata_log
+        return logs if own is None or own.log_dir is not directory else {**logs, (own.topic, own.partition): own}
+
+    def _checkpoint_offsets(self, directory: LogDir, name: str) -> dict[TopicPartition, int | None]:
+        offset_of = _CHECKPOINTED[name]
+        return {key: offset_of(log) for key, log in self._all_logs(directory).items()}
+
     def _recovery_point_lowered(self, directory: LogDir, is_start_lower: bool = False) -> None:
         names = [checkpoint.LOG_START_OFFSET] if is_start_lower else []
         try:
@@ -340,8 +452,18 @@ class LogDirs(Directories):
             raise directory.fail(error) from error
 
     def check_retention(self, now_ms: int) -> None:
-        """Every `log.retention.check.interval.ms` (5 min): delete old segments of all logs."""
-        self._rounds.check_retention(now_ms, self.cleaner)
+        """Every `log.retention.check.interval.ms` (5 min): delete old segments of all logs that the cleaner leaves."""
+
+        def work(log: PartitionLog) -> bool:
+            if self.cleaner is not None and self.cleaner.does_retention_of(log):
+                return False
+            try:
+                return log.delete_old_segments(now_ms) > 0
+            except KafkaError as error:
+                _logger.warning("%s-%d: %s", log.topic, log.partition, error.message)
+                return False
+
+        self._begin_round("retention", work)
 
     def set_producer_id_expiration(self, expiration_ms: int) -> None:
         """`producer.id.expiration.ms`, also for the producers in snapshots."""
@@ -350,16 +472,51 @@ class LogDirs(Directories):
 
     def remove_expired_producers(self, now_ms: int) -> None:
         """Every `producer.id.expiration.check.interval.ms` (10 min)."""
-        self._rounds.remove_expired_producers(now_ms)
+        self._begin_round(
+            "producers", lambda log: log.producers.remove_expired(now_ms - log.log_dir.producer_id_expiration_ms)
+        )
 
     def flush_due(self, now_ms: int) -> None:
         """Every `log.flush.scheduler.interval.ms` (by default never), for `flush.ms`."""
-        self._rounds.flush_due(now_ms)
+        self._begin_round("flush", lambda log: log.flush_if_due(now_ms))
+
+    def _begin_round(self, kind: str, work: Callable[[PartitionLog], bool | None]) -> None:
+        """Do `work` on every log, a few at a time as there may be thousands, unless the last such round still runs.
+
+        `work` returns True if there is more to do for the same log.
+        """
+        if kind not in self._running_rounds:
+            self._running_rounds.add(kind)
+            self._rounds.do(self._round(kind, work))
+
+    def _round(self, kind: str, work: Callable[[PartitionLog], bool | None]) -> Iterator[None]:
+        try:
+            for number, log in enumerate(list(self.logs.values())):
+                if number and number % _LOGS_PER_STEP == 0:
+                    yield None
+                while self._is_served(log) and work(log):
+                    yield None
+        finally:
+            self._running_rounds.discard(kind)
+
+    def _is_served(self, log: PartitionLog) -> bool:
+        return log.log_dir.failure is None and self.logs.get((log.topic, log.partition)) is log
 
     def describe(self) -> list[LogDirDescription]:
         """Every directory with its space and partitions (DescribeLogDirs)."""
-        directories = [directory for directory in self.directories if directory.holds_partitions]
-        return [LogDirDescription.of(directory, self.logs) for directory in directories]
+        return [self._describe(directory) for directory in self.directories if directory.holds_partitions]
+
+    def _describe(self, directory: LogDir) -> LogDirDescription:
+        if directory.failure is None:
+            try:
+                total, usable = directory.disk.space(directory.path)
+            except OSError as error:
+                directory.fail(error)
+            else:
+                logs = [(key, log) for key, log in self.logs_in[directory].items() if self.logs.get(key) is log]
+                partitions = {key: (log.size_bytes, log.log_end_offset) for key, log in logs}
+                return LogDirDescription(directory.path, errors.NONE, total, usable, partitions)
+        return LogDirDescription(directory.path, errors.KAFKA_STORAGE_ERROR, -1, -1, {})
 
     # -- stopping --
 
@@ -367,7 +524,7 @@ class LogDirs(Directories):
         """End a start that has appended nothing. Leaves all files as they were, as `close` would write indexes."""
         if self.metadata_log is not None:
             self.metadata_log.close_files()
-            self.metadata_log.log_dir.metadata_log = None
+            self.metadata_log = None
         self.close()
 
     def close(self, broker_epoch: int = UNKNOWN_BROKER_EPOCH) -> None:
@@ -383,14 +540,14 @@ class LogDirs(Directories):
         for directory in self.directories:
             directory.on_failure = None  # nothing reacts to failures now, and threads close the logs
             try:
-                self._close_logs(directory.all_logs().values())
+                self._close_logs(self._all_logs(directory).values())
                 if directory.failure is not None:
                     continue
                 if self._is_loaded:
                     directory.checkpoints.write_now()
                     directory.write_clean_shutdown(broker_epoch)
                 else:
-                    self._clean_shutdowns.restore(directory)
+                    self._restore_clean_shutdown(directory)
             except KafkaError as error:
                 _logger.error("could not close log directory %s cleanly: %s", directory.path, error.message)
             except OSError as error:
@@ -417,3 +574,16 @@ class LogDirs(Directories):
         for directory in self.directories:
             directory.on_failure = None
             directory.release()
+
+
+def _set_aside(log: PartitionLog) -> None:
+    log.close_files()
+    name, reason = log.directory.rpartition("/")[2], "is a second copy of a partition in another log directory"
+    _make_stray(log.log_dir, name, log.topic, log.partition, reason)
+
+
+def _make_stray(directory: LogDir, name: str, topic: str, index: int, reason: str) -> None:
+    try:
+        make_stray(directory, name, topic, index, reason)
+    except OSError as error:
+        directory.fail(error)

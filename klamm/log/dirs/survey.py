@@ -7,7 +7,6 @@ from collections.abc import Callable, Container, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from klamm.kproto.records import LOG_OVERHEAD
-from klamm.log.dirs.dir_checkpoints import METADATA_TOPIC
 from klamm.log.dirs.leftovers import (
     FUTURE_SUFFIX,
     STRAY_SUFFIX,
@@ -20,8 +19,9 @@ from klamm.log.dirs.leftovers import (
     topic_id_of,
 )
 from klamm.log.disk import checkpoint
+from klamm.log.disk.checkpoint import METADATA_TOPIC
 from klamm.log.disk.log_dir import LogDir, LogDirError
-from klamm.log.segment.segment_names import LOG_SUFFIX, file_stem
+from klamm.log.segment.segment_file import LOG_SUFFIX, file_stem
 
 if TYPE_CHECKING:
     from klamm.log.disk.checkpoint import TopicPartition

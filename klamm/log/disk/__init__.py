@@ -1,4 +1,4 @@
-"""The files of the log go through one interface, `Disk` in `disk.py`.
+"""The files of the log go through one interface, `Disk`: the real disk, one in memory, or one that fails by seed.
 
-The real disk, a disk in memory and a disk that fails by seed implement it.
+Begin with `disk.py`. `log_dir.py` is one log directory on a disk, with what its logs share.
 """

@@ -17,6 +17,8 @@ RECOVERY_POINT: Final = "recovery-point-offset-checkpoint"
 HIGH_WATERMARK: Final = "replication-offset-checkpoint"
 LOG_START_OFFSET: Final = "log-start-offset-checkpoint"
 CLEANER_OFFSET: Final = "cleaner-offset-checkpoint"
+METADATA_TOPIC: Final = "__cluster_metadata"
+"""Its one partition is in the checkpoints too."""
 
 TopicPartition: TypeAlias = tuple[str, int]
 

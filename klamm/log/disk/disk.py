@@ -11,13 +11,13 @@ import errno
 import os
 import shutil
 from contextlib import suppress
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol, TypeAlias
 
 from klamm.system.calls import SYSTEM
 from klamm.system.descriptors import DESCRIPTORS
 
-if TYPE_CHECKING:
-    from klamm.log.disk.buffers import Buffer
+Buffer: TypeAlias = bytes | bytearray | memoryview
+"""Bytes that may be read in place. Only a writable `memoryview` is changed in place."""
 
 _UNKNOWN_SIZE_BYTES = 65536
 """What is read at once of files in /proc, whose size is 0."""

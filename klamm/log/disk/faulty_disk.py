@@ -12,8 +12,7 @@ import threading
 from collections.abc import Callable
 from typing import Final
 
-from klamm.log.disk.buffers import Buffer
-from klamm.log.disk.disk import File, Lock, LockedError
+from klamm.log.disk.disk import Buffer, File, Lock, LockedError
 from klamm.log.disk.disk_faults import DiskFaults, Operation, os_error
 from klamm.log.disk.unsynced import DirectoryNode, FileNode, Names, Node
 from klamm.runtime.entropy import SeededEntropy

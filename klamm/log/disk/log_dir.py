@@ -1,4 +1,4 @@
-"""One log directory: its lock, its identity, its health, and the slow work on its disk.
+"""One log directory: its lock, its health, its checkpoints, and the slow work on its disk.
 
 As in Kafka, a directory whose disk fails stays offline until the next start: after a failed write or fsync the content
 of the disk is unknown. Nothing is retried, and all its logs return KAFKA_STORAGE_ERROR.
@@ -9,22 +9,20 @@ from __future__ import annotations
 import json
 import logging
 import posixpath
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.log.dirs import meta_properties
-from klamm.log.dirs.dir_checkpoints import DirCheckpoints
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import LockedError
+from klamm.runtime.reply import Reply
 from klamm.system.descriptors import is_short
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.meta_properties import MetaProperties
+    from klamm.log.disk.checkpoint import TopicPartition
     from klamm.log.disk.disk import Disk, Lock
-    from klamm.log.partition.partition_log import PartitionLog
     from klamm.runtime.clock import Clock, Timer
     from klamm.runtime.entropy import Entropy
     from klamm.runtime.io_thread import IoThread
@@ -34,6 +32,8 @@ _logger = logging.getLogger(__name__)
 CLEAN_SHUTDOWN: Final = ".kafka_cleanshutdown"
 LOCK: Final = ".lock"
 UNKNOWN_BROKER_EPOCH: Final = -1
+_OF_LOGS: Final = (checkpoint.RECOVERY_POINT, checkpoint.HIGH_WATERMARK, checkpoint.LOG_START_OFFSET)
+"""The checkpoints whose offsets come from the logs."""
 
 
 class LogDirError(Exception):
@@ -63,10 +63,7 @@ class LogDir:
         """False for a directory with only the metadata log."""
         self.ignores_case = False
         """Whether names that differ only in case are one file, as by default on macOS and Windows."""
-        self.logs: dict[checkpoint.TopicPartition, PartitionLog] = {}
-        """The partitions in it, including the new logs of those that move there. Maintained by `LogDirs`."""
-        self.metadata_log: PartitionLog | None = None
-        self.checkpoints = DirCheckpoints(self, self.all_logs)
+        self.checkpoints = DirCheckpoints(self)
         self.failure: OSError | None = None
         """The error that took the directory offline; None while it is online."""
         self.on_failure: Callable[[LogDir], None] | None = None
@@ -79,10 +76,10 @@ class LogDir:
         self._deletes: dict[int, tuple[list[str], Timer]] = {}
         self._delete_id = 0
 
-    def all_logs(self) -> dict[checkpoint.TopicPartition, PartitionLog]:
-        """Every log in the directory, including the metadata log."""
-        own = self.metadata_log
-        return self.logs if own is None else {**self.logs, (own.topic, own.partition): own}
+    @property
+    def forget_producers_before_ms(self) -> int:
+        """Producers without a record since then have expired."""
+        return self.clock.time_ms() - self.producer_id_expiration_ms
 
     # -- opening and closing --
 
@@ -139,13 +136,6 @@ class LogDir:
         others = (other for other in self.disk.list_directory(self.path) if other != name)
         return next((other for other in others if other.lower() == name.lower()), None)
 
-    def read_meta_properties(self) -> MetaProperties | None:
-        """None if the directory is not formatted. Raises InvalidMetaProperties."""
-        return meta_properties.read(self.disk, f"{self.path}/{meta_properties.FILE}")
-
-    def write_meta_properties(self, properties: MetaProperties) -> None:
-        meta_properties.write(self.disk, f"{self.path}/{meta_properties.FILE}", properties)
-
     def take_clean_shutdown(self) -> int | None:
         """The broker epoch of the last clean shutdown (-1 if it was not stored), or None after an unclean one.
 
@@ -178,16 +168,6 @@ class LogDir:
         except (checkpoint.MalformedCheckpoint, OSError) as error:
             _logger.warning("ignored a checkpoint: %s", error)
             return {}
-
-    def write_checkpoint(self, name: str, offsets: dict[checkpoint.TopicPartition, int]) -> None:
-        """Replace a checkpoint on the flusher."""
-
-        def done(error: Exception | None) -> None:
-            if isinstance(error, OSError):
-                self.fail(error)
-
-        path = f"{self.path}/{name}"
-        self.flusher.submit(lambda: checkpoint.write_offsets(self.disk, path, offsets), done)
 
     def recovery_point_lowered(self, *, is_start_lower: bool = False) -> None:
         """A log was truncated below its recovery point: lower the checkpoint before anything is appended there.
@@ -245,14 +225,8 @@ class LogDir:
         delete_id = self._delete_id
         self._deletes[delete_id] = paths, self.clock.call_later(delay_ms, lambda: self._delete(delete_id))
 
-    def delete_now(self) -> None:
-        """Run all delayed deletes now."""
-        for delete_id in list(self._deletes):
-            self._delete(delete_id)
-
     def _delete(self, delete_id: int) -> None:
-        paths, timer = self._deletes.pop(delete_id)
-        timer.cancel()
+        paths, _ = self._deletes.pop(delete_id)
         if self.failure is not None:
             return
         disk = self.disk
@@ -269,6 +243,92 @@ class LogDir:
                 _logger.warning("could not delete %s: %s", ", ".join(paths), error)
 
         self.flusher.submit(remove, done)
+
+
+class DirCheckpoints:
+    """The checkpoint files of one log directory, with the offsets of all its logs.
+
+    Writes run on the flusher, one after the other, so that an old state never replaces a newer one. Requests made while
+    one runs share the next.
+    """
+
+    def __init__(self, directory: LogDir) -> None:
+        self.offsets_of_logs: Callable[[str], Mapping[TopicPartition, int | None]] = lambda _: {}
+        """Returns the offset of each log in the directory for a checkpoint, None for a log that needs no entry."""
+        self.is_complete = False
+        """Whether all logs are loaded. Until then the offsets of the others are taken from the files."""
+        self.cleaned: Callable[[], Mapping[TopicPartition, int]] | None = None
+        """Returns the cleaner's offsets for CLEANER_OFFSET. Without a cleaner that file is not written."""
+        self._directory = directory
+        self._requested: set[str] = set()
+        self._waiting: list[Reply[None]] = []
+        self._is_writing = False
+        self._error: Exception | None = None
+        """The error of the last write on the flusher."""
+
+    def write(self, names: Iterable[str] = _OF_LOGS) -> Reply[None]:
+        """Write these files on the flusher, with the offsets at the time when the write starts.
+
+        Done when they are synced. An OSError takes the directory offline and becomes KAFKA_STORAGE_ERROR.
+        """
+        reply: Reply[None] = Reply()
+        self._requested.update(names)
+        self._waiting.append(reply)
+        self._begin()
+        return reply
+
+    def _begin(self) -> None:
+        directory = self._directory
+        if self._is_writing or not self._waiting:
+            return
+        waiting, self._waiting = self._waiting, []
+        names, self._requested = sorted(self._requested), set()
+        if directory.failure is not None:
+            _finish(waiting, directory.storage_error())
+            return
+        files = {f"{directory.path}/{name}": self._offsets(name) for name in names if self._is_known(name)}
+        self._is_writing = True
+
+        def work() -> None:
+            for path, offsets in files.items():
+                checkpoint.write_offsets(directory.disk, path, offsets)
+
+        def done(error: Exception | None) -> None:
+            self._is_writing, self._error = False, error
+            _finish(waiting, directory.fail(error) if isinstance(error, OSError) else error)
+            self._begin()
+
+        directory.flusher.submit(work, done, lane=self)
+
+    def write_now(self, names: Iterable[str] = _OF_LOGS) -> None:
+        """Write these files on this thread. Raises OSError."""
+        while self._is_writing:
+            self._directory.flusher.drain_lane(self)  # the flusher may be writing an older state
+            if self._error is not None:
+                raise self._error  # otherwise the caller of that write could retry it forever
+        for name in filter(self._is_known, names):
+            checkpoint.write_offsets(self._directory.disk, f"{self._directory.path}/{name}", self._offsets(name))
+
+    def _is_known(self, name: str) -> bool:
+        return name != checkpoint.CLEANER_OFFSET or self.cleaned is not None
+
+    def _offsets(self, name: str) -> dict[TopicPartition, int]:
+        """The content of one file, without the metadata log's high watermark, which belongs to the quorum."""
+        if name == checkpoint.CLEANER_OFFSET:
+            return {} if self.cleaned is None else dict(self.cleaned())
+        logs = self.offsets_of_logs(name)
+        offsets = {key: offset for key, offset in logs.items() if offset is not None}
+        if not self.is_complete:
+            known = self._directory.read_checkpoint(name)
+            offsets.update((key, offset) for key, offset in known.items() if key not in logs)
+        if name == checkpoint.HIGH_WATERMARK:
+            offsets.pop((checkpoint.METADATA_TOPIC, 0), None)
+        return offsets
+
+
+def _finish(waiting: list[Reply[None]], error: Exception | None) -> None:
+    for reply in waiting:
+        reply.resolve(error)
 
 
 def _describe(error: OSError) -> str:

@@ -10,8 +10,7 @@ import os
 from collections.abc import Callable
 from posixpath import dirname
 
-from klamm.log.disk.buffers import Buffer
-from klamm.log.disk.disk import File, Lock, LockedError
+from klamm.log.disk.disk import Buffer, File, Lock, LockedError
 from klamm.runtime.clock import Clock, StoppedClock
 
 _SPACE = 1 << 40

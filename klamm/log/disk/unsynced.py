@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TypeAlias
 
-from klamm.log.disk.buffers import Buffer
+from klamm.log.disk.disk import Buffer
 from klamm.runtime.entropy import Entropy
 
 Change: TypeAlias = tuple[int, bytes | None]

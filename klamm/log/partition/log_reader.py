@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.log.partition.partition_log import PartitionLog
     from klamm.log.segment.segment import LogSegment
     from klamm.log.segment.segments import Segments
     from klamm.log.segment.txn_index import AbortedTxn
@@ -37,7 +36,8 @@ class LogReader:
 
     def read(
         self,
-        log: PartitionLog,
+        active: LogSegment,
+        log_end_offset: int,
         offset: int,
         max_bytes: int,
         min_one: bool,
@@ -47,12 +47,12 @@ class LogReader:
         is_cut: bool,
     ) -> FetchData:
         """See `PartitionLog.read`. Raises OSError, and KafkaError: CORRUPT_MESSAGE."""
-        found = self.position_of(offset)
-        if found is None:
+        start = self.position_of(offset)
+        if start is None:
             return EMPTY
-        segment, position = found
+        segment, position = start
         end = segment.written_size
-        if end_offset < log.log_end_offset:
+        if end_offset < log_end_offset:
             bound = self.position_of(end_offset)
             if bound is not None and bound[0] is segment:
                 end = bound[1]
@@ -69,13 +69,13 @@ class LogReader:
             return EMPTY
         if end < segment.written_size:
             self._remember(segment.base_offset_at(end), segment, end)
-        elif segment is log.active_segment:
-            self._remember(log.log_end_offset, segment, end)
+        elif segment is active:
+            self._remember(log_end_offset, segment, end)
         size = end - position + rest
         data = segment.peek(position, size) if copied else segment.lend(position, size)
         if not aborted:
             return FetchData(data)
-        return FetchData(data, self._aborted(log, segment, offset, end))
+        return FetchData(data, self._aborted(log_end_offset, segment, offset, end))
 
     def position_of(self, offset: int) -> tuple[LogSegment, int] | None:
         """Segment and position of the first batch with `offset` or a later one; None at the end of the log.
@@ -107,18 +107,18 @@ class LogReader:
         """Positions have changed: the log was truncated, or its segments were replaced or removed."""
         self._positions.clear()
 
-    def _aborted(self, log: PartitionLog, segment: LogSegment, offset: int, end: int) -> list[AbortedTxn]:
+    def _aborted(self, log_end_offset: int, segment: LogSegment, offset: int, end: int) -> list[AbortedTxn]:
         """Aborted transactions from `offset` to the position `end`, and as in Kafka some shortly after."""
         upper_bound = segment.upper_bound(end)
         if upper_bound is None:
             following = self._segments.after(segment)
-            upper_bound = following.base_offset if following is not None else log.log_end_offset
-        found: list[AbortedTxn] = []
+            upper_bound = following.base_offset if following is not None else log_end_offset
+        aborted: list[AbortedTxn] = []
         at: LogSegment | None = segment
         while at is not None:
             rows, is_complete = at.txn_index.collect(offset, upper_bound)
-            found += rows
+            aborted += rows
             if is_complete:
                 break
             at = self._segments.after(at)
-        return found
+        return aborted

@@ -1,52 +1,89 @@
-"""The log of one partition: appends, reads, offsets.
+"""The log of one partition: appends, reads, offsets, rolls, retention, truncation and flushes, in this order.
 
 Belongs to the event loop. Only slow work leaves it: the `LogDir` has a thread for large writes, and one or more for
 syncs. Records that are not written yet have offsets (`next_offset`), but cannot be read: `log_end_offset` is the end of
 what is in the file.
 
-Only this class assigns its fields. The parts of a log (`flushing`, `rolling`, `truncation`) get it as an argument and
-do not store it. Without a reference cycle a deleted log is freed at once, with its mapped files; the broker runs full
-garbage collections very rarely.
+Only this class assigns its fields. Its parts (`reader`, `jobs`, `flushing`, `truncation`) do not know it. Without a
+reference cycle a deleted log is freed at once, with its mapped files; the broker runs full garbage collections very
+rarely.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+import logging
+import struct
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from klamm.kproto import errors
+from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
-from klamm.log.partition import follower_append, leader_append, partition_metadata, validation
-from klamm.log.partition.flushing import Flushing
+from klamm.kproto.record_walk import OUT_OF_ORDER, walk
+from klamm.kproto.records import HEADER, HEADER_SIZE
+from klamm.log.disk import checkpoint
+from klamm.log.log_config import INT64_MAX
+from klamm.log.partition import partition_metadata, validation
+from klamm.log.partition.flushing import Flushing, sync_file
 from klamm.log.partition.jobs import LogJobs
 from klamm.log.partition.log_reader import EMPTY, FetchData, LogReader
 from klamm.log.partition.partition_metadata import InconsistentTopicId
-from klamm.log.partition.pending_writes import PendingWrites
-from klamm.log.partition.retention import Retention, checked_start
-from klamm.log.partition.rolling import Rolling
-from klamm.log.partition.truncation import Truncation
+from klamm.log.partition.record_checks import WALKED_AT_ONCE_BYTES
+from klamm.log.partition.truncation import FileCut, Truncation
+from klamm.log.producers import producer_snapshot
+from klamm.log.producers.producer_replay import Snapshots, aborted_of, load_producers
+from klamm.log.producers.producer_state import read_marker
+from klamm.log.segment.segment import LogSegment
+from klamm.log.segment.segment_file import SNAPSHOT_SUFFIX, file_stem
+from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
-    from klamm.log.disk.buffers import Buffer
+    from collections.abc import Callable
+
+    from klamm.log.disk.disk import Buffer
     from klamm.log.disk.log_dir import LogDir
     from klamm.log.log_config import LogConfig
     from klamm.log.partition.epoch_checkpoint import LeaderEpochs
-    from klamm.log.partition.leader_append import Appended
+    from klamm.log.producers.producer_entry import BatchMetadata
     from klamm.log.producers.producer_state import ProducerState
-    from klamm.log.segment.segment import LogSegment
+    from klamm.log.segment.segment_file import BatchHeader
     from klamm.log.segment.segments import Segments
-    from klamm.runtime.reply import Reply
+
+_logger = logging.getLogger(__name__)
 
 LARGE_WRITE_BYTES: Final = 262144
 """The writer thread writes batches from this size on, and the log keeps their buffers until then.
 
 Handing a smaller batch to the thread takes longer than writing it.
 """
+SEGMENTS_AT_ONCE: Final = 32
+"""Renaming the files of so many segments takes a few milliseconds."""
+_INT32_MAX: Final = (1 << 31) - 1
+_PACK_OFFSET: Final = struct.Struct(">q").pack_into
+_PACK_EPOCH: Final = struct.Struct(">i").pack_into
+_UNPACK: Final = HEADER.unpack_from
+
+
+class Appended(NamedTuple):
+    """The result of an append.
+
+    `log_append_time_ms` is -1 unless the topic uses log append time or the batch is a duplicate. `written` is None if
+    the bytes are in the file; otherwise the write, or a flush that the topic requires, is pending, and the response
+    must wait for it. For a duplicate, the offsets are those of the original batch.
+    """
+
+    base_offset: int
+    last_offset: int
+    log_append_time_ms: int
+    log_start_offset: int
+    written: Reply[None] | None
+    is_duplicate: bool = False
 
 
 class PartitionLog:
     """One partition's log, created by `recovery.open_log`."""
 
     __slots__ = (
+        "_snapshot_offset",
         "active_segment",
         "config",
         "directory",
@@ -63,7 +100,6 @@ class PartitionLog:
         "pending_writes",
         "producers",
         "reader",
-        "rolling",
         "segments",
         "topic",
         "topic_id",
@@ -104,12 +140,16 @@ class PartitionLog:
         self.high_watermark = self.last_stable_offset = log_start_offset
         self.active_segment = segments.last
         self.active_segment.configure(config)
-        self.pending_writes = PendingWrites()
+        self.pending_writes: list[tuple[int, LogSegment, int, Reply[None]]] = []
+        """(end offset, segment, end position, reply) of each write on the writer thread, the oldest first."""
         self.reader = LogReader(segments)
         self.jobs = LogJobs(log_dir, directory)
-        self.flushing = Flushing(recovery_point, log_dir.clock.time_ms(), has_new_files=has_new_files)
-        self.rolling = Rolling(snapshot_offset)
-        self.truncation = Truncation()
+        self.flushing = Flushing(
+            log_dir.disk, directory, log_dir.path, recovery_point, log_dir.clock.time_ms(), has_new_files=has_new_files
+        )
+        self._snapshot_offset = snapshot_offset
+        """The newest offset that has a snapshot of the producers; -1 if that is not known."""
+        self.truncation = Truncation(log_dir, directory, self.jobs)
 
     def configure(self, config: LogConfig) -> None:
         """Replace the topic's configuration. As in Kafka, a segment keeps the index settings that it began with."""
@@ -130,30 +170,147 @@ class PartitionLog:
         """Whether the log directory has failed."""
         return self.log_dir.failure is not None
 
-    # -- appending --
+    # -- appending as the leader --
 
     def append_as_leader(
-        self, batches: memoryview, leader_epoch: int, *, now_ms: int, origin: int = validation.CLIENT
+        self,
+        batches: memoryview,
+        leader_epoch: int,
+        *,
+        now_ms: int,
+        origin: int = validation.CLIENT,
+        at_once: bool = False,
     ) -> Appended:
         """Append the one batch in `batches`, with the next offsets and the leader epoch, which are set in place.
 
         `batches` is writable. One of LARGE_WRITE_BYTES or more must not change until `written` is done; a smaller one
         is free on return. `origin` is one of `validation.CLIENT`, `COORDINATOR`, `RAFT_LEADER`.
+        With `at_once`, raises TakesLong for a batch whose check would block the event loop: then call
+        `validation.prepare` on a thread, and `append_prepared` with its result.
 
         Raises KafkaError: CORRUPT_MESSAGE, INVALID_RECORD, INVALID_TIMESTAMP, MESSAGE_TOO_LARGE,
         RECORD_LIST_TOO_LARGE, UNSUPPORTED_COMPRESSION_TYPE, OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH,
         INVALID_TXN_STATE, TRANSACTION_COORDINATOR_FENCED, KAFKA_STORAGE_ERROR.
         """
-        return leader_append.append(self, batches, leader_epoch, now_ms, origin)
+        config = self.config
+        size = len(batches)
+        try:
+            header = _UNPACK(batches)
+        except struct.error:
+            raise validation.NotOneBatch(f"the append has {size} bytes and no record batch") from None
+        base, length, _, magic, crc, attributes, delta, base_ms, max_ms, producer_id, _, sequence, count = header
+        is_right = False
+        if origin == validation.COORDINATOR:
+            # The broker has built this batch itself.
+            is_right = length + 12 == size <= config.max_message_bytes and not config.is_log_append_time
+        elif (
+            attributes & ~records.TRANSACTIONAL == 0
+            and length + 12 == size <= config.max_message_bytes
+            and magic == 2
+            and base == 0
+            and delta + 1 == count > 0
+            and size <= WALKED_AT_ONCE_BYTES
+            and config.is_plain
+            and (producer_id < 0 or sequence >= 0)
+            and origin == validation.CLIENT
+            and records.crc32c(batches[21:]) == crc
+        ):
+            # The complete check of an ordinary batch.
+            latest = now_ms + config.message_timestamp_after_max_ms
+            if latest > INT64_MAX:
+                latest = INT64_MAX
+            verdict, _, _, highest, _ = walk(
+                batches, HEADER_SIZE, 0, count, base_ms, now_ms - INT64_MAX, latest, False, True
+            )
+            is_right = verdict <= OUT_OF_ORDER and highest == max_ms
+        if not is_right:
+            batches = validation.prepare(batches, origin, config, now_ms, at_once=at_once)
+            size = len(batches)
+            header = _UNPACK(batches)
+        try:
+            return self._append(batches, size, header, leader_epoch, now_ms, origin)
+        except OSError as error:
+            raise self.log_dir.fail(error) from error
 
-    def append_as_follower(self, batches: Buffer, leader_epoch: int | None = None) -> Appended | None:
-        """Append batches from a leader with their offsets and epochs; an incomplete last one is ignored.
+    def append_prepared(self, batch: memoryview, leader_epoch: int, now_ms: int) -> Appended:
+        """Append a client's batch that `validation.prepare` has returned. Raises KafkaError."""
+        try:
+            return self._append(batch, len(batch), _UNPACK(batch), leader_epoch, now_ms, validation.CLIENT)
+        except OSError as error:
+            raise self.log_dir.fail(error) from error
 
-        `batches` must not change until `written` is done. `leader_epoch` is that of the fetch that returned them;
-        batches of later epochs are ignored. Returns None if nothing is left to append. Raises KafkaError:
-        CORRUPT_MESSAGE for a damaged batch, or one below the end of this log; KAFKA_STORAGE_ERROR.
-        """
-        return follower_append.append(self, batches, leader_epoch)
+    def _append(
+        self, batch: memoryview, size: int, header: BatchHeader, leader_epoch: int, now_ms: int, origin: int
+    ) -> Appended:
+        """Append a valid batch, after checking its producer."""
+        config = self.config
+        attributes, delta, _, max_timestamp, producer_id, epoch, sequence = header[5:12]
+        if self.log_dir.failure is not None:
+            raise self.log_dir.storage_error()
+        if self.truncation.cuts:
+            self.truncation.settle()  # this replica was a follower until now, and the batch needs its offsets
+        if size > config.segment_bytes:
+            raise KafkaError(
+                errors.RECORD_LIST_TOO_LARGE,
+                f"the record batch has {size} bytes, segment.bytes allows {config.segment_bytes}",
+            )
+        first_offset = self.next_offset
+        last_offset = first_offset + delta
+        if producer_id >= 0:
+            duplicate = self._check_producer(batch, attributes, producer_id, epoch, sequence, delta, origin)
+            if duplicate is not None:
+                return self._duplicate(duplicate)
+        is_full = self._must_roll(size, last_offset, max_timestamp, now_ms)
+        segment = self.roll() if is_full else self.active_segment
+        position = segment.size
+        _ = segment.file  # fails before anything changes if no file descriptor is free
+        _PACK_OFFSET(batch, 0, first_offset)
+        _PACK_EPOCH(batch, 12, leader_epoch)
+        try:
+            if leader_epoch != self.epochs.latest_epoch:
+                self.epochs.assign(leader_epoch, first_offset)
+            if producer_id >= 0:  # first, as it may need a file descriptor, and nothing is counted yet
+                self._note_batch(
+                    batch, attributes, producer_id, epoch, sequence, first_offset, last_offset, max_timestamp
+                )
+            segment.append(size, last_offset, max_timestamp)
+            written = self._write(segment, position, batch, size, last_offset + 1)
+        except Exception as error:
+            if not isinstance(error, OSError) and self.log_dir.failure is None:
+                self._take_back(first_offset, segment, position)
+            raise
+        if last_offset - self.flushing.synced_offset >= config.flush_messages - 1:
+            written = self.flush(required_offset=last_offset + 1)
+        append_time = now_ms if config.is_log_append_time else -1
+        return Appended(first_offset, last_offset, append_time, self.log_start_offset, written)
+
+    def _check_producer(
+        self,
+        batches: memoryview,
+        attributes: int,
+        producer_id: int,
+        epoch: int,
+        sequence: int,
+        delta: int,
+        origin: int,
+    ) -> BatchMetadata | None:
+        """The original batch if this one is a duplicate. Raises KafkaError if the producer must not append it."""
+        transactional = attributes & records.TRANSACTIONAL != 0
+        if origin == validation.CLIENT:
+            return self.producers.check(producer_id, epoch, sequence, (sequence + delta) & 0x7FFFFFFF, transactional)
+        if not attributes & records.CONTROL:
+            self.producers.check_epoch(producer_id, epoch, transactional)
+        elif (marker := read_marker(batches)) is not None:
+            self.producers.check_marker(producer_id, epoch, marker[1])
+        return None
+
+    def _duplicate(self, batch: BatchMetadata) -> Appended:
+        written = self.last_write
+        if batch.last_offset - self.flushing.synced_offset >= self.config.flush_messages - 1:
+            # The batch that it repeats waits for its sync, or was found by a restart.
+            written = self.flush(required_offset=batch.last_offset + 1)
+        # Kafka returns a duplicate's highest timestamp as its log append time, whatever the topic's timestamp type is.
+        return Appended(batch.first_offset, batch.last_offset, batch.timestamp, self.log_start_offset, written, True)
 
     def begin_epoch(self, leader_epoch: int) -> None:
         """This replica becomes the leader: the epoch begins at the log end, before the first append (KIP-101).
@@ -164,7 +321,117 @@ class PartitionLog:
         self.truncation.refuse_appends(KafkaError(errors.NOT_LEADER_OR_FOLLOWER, "the leader has changed"))
         self.epochs.assign(leader_epoch, self.next_offset)
 
-    def write(self, segment: LogSegment, position: int, data: Buffer, size: int, end_offset: int) -> Reply[None] | None:
+    # -- appending as a follower --
+
+    def append_as_follower(self, batches: Buffer, leader_epoch: int | None = None) -> Appended | None:
+        """Append batches from a leader with their offsets and epochs; an incomplete last one is ignored.
+
+        `batches` must not change until `written` is done. `leader_epoch` is that of the fetch that returned them;
+        batches of later epochs are ignored. Returns None if nothing is left to append. Raises KafkaError:
+        CORRUPT_MESSAGE for a damaged batch, or one below the end of this log; KAFKA_STORAGE_ERROR. Nothing is appended
+        then.
+        """
+        valid = validation.replicated_batches(batches, self.next_offset, leader_epoch, f"{self.topic}-{self.partition}")
+        if not valid:
+            return None
+        if self.log_dir.failure is not None:
+            raise self.log_dir.storage_error()
+        if not self.truncation.cuts:
+            last_offset, written = self._append_fetched(batches, valid)
+        else:  # the log was truncated, but not its files
+            last_offset = valid[-1].last_offset
+            written = self.truncation.append_when_cut(lambda: self._append_fetched(batches, valid)[1])
+        return Appended(valid[0].base_offset, last_offset, -1, self.log_start_offset, written)
+
+    def _append_fetched(self, batches: Buffer, valid: list[records.Batch]) -> tuple[int, Reply[None] | None]:
+        try:
+            last_offset, written = self._count_and_write(memoryview(batches), valid)
+            if self.next_offset - self.flushing.synced_offset >= self.config.flush_messages:
+                written = self.flush(required_offset=self.next_offset)
+        except OSError as error:
+            raise self.log_dir.fail(error) from error
+        return last_offset, written
+
+    def _count_and_write(self, data: memoryview, valid: list[records.Batch]) -> tuple[int, Reply[None] | None]:
+        """Batches for the same segment are first counted, then written together. If counting fails, it is undone.
+
+        Returns (last offset, reply of a pending write).
+        """
+        now_ms = self.log_dir.clock.time_ms()
+        written = None
+        segment = self.active_segment
+        begin = at = 0  # batches in between are counted in the segment, but not written yet
+        position, first_offset, end_offset = segment.size, valid[0].base_offset, self.next_offset
+        _ = segment.file  # fails before anything changes if no file descriptor is free
+        try:
+            for batch in valid:
+                size, last_offset, max_timestamp = batch.size_bytes, batch.last_offset, batch.max_timestamp
+                if self._must_roll(size, last_offset, max_timestamp, now_ms):
+                    if at > begin:
+                        written = self._write(segment, position, data[begin:at], at - begin, end_offset)
+                        begin, position, first_offset = at, segment.size, end_offset  # the roll may fail
+                    segment = self.roll(batch.base_offset)
+                    position, first_offset = segment.size, batch.base_offset
+                if batch.partition_leader_epoch != self.epochs.latest_epoch:
+                    self.epochs.assign(batch.partition_leader_epoch, batch.base_offset)
+                segment.append(size, last_offset, max_timestamp)
+                if batch.producer_id >= 0:  # the leader has checked the producer
+                    producer = batch.producer_id, batch.producer_epoch, batch.base_sequence
+                    self._note_batch(
+                        batch.view, batch.attributes, *producer, batch.base_offset, last_offset, max_timestamp
+                    )
+                at += size
+                end_offset = batch.next_offset
+            written = self._write(segment, position, data[begin:at], at - begin, end_offset) or written
+        except Exception as error:
+            if isinstance(error, OSError) or self.log_dir.failure is not None:
+                raise
+            self._take_back(first_offset, segment, position)
+            if not begin:
+                raise
+            # The written batches stay in the log. The others are fetched again, and then fail alone.
+            _logger.warning(
+                "%s-%d: appended batches only up to offset %d: %r", self.topic, self.partition, self.next_offset, error
+            )
+            return self.next_offset - 1, written
+        return end_offset - 1, written
+
+    # -- writing --
+
+    def _note_batch(
+        self,
+        batch: Buffer,
+        attributes: int,
+        producer_id: int,
+        epoch: int,
+        sequence: int,
+        first_offset: int,
+        last_offset: int,
+        max_timestamp: int,
+    ) -> None:
+        """A batch of a producer, or the marker of its transaction, gets these offsets. Raises KafkaError."""
+        producers = self.producers
+        if not attributes & records.CONTROL:
+            last_sequence = (sequence + last_offset - first_offset) & 0x7FFFFFFF if sequence >= 0 else -1
+            transactional = attributes & records.TRANSACTIONAL != 0
+            producers.append(producer_id, epoch, last_sequence, first_offset, last_offset, max_timestamp, transactional)
+            return
+        marker = read_marker(batch)
+        if marker is None:
+            return
+        is_abort, coordinator_epoch = marker
+        completed = producers.append_marker(
+            producer_id, epoch, coordinator_epoch, first_offset, max_timestamp, is_abort
+        )
+        if completed is not None and completed.is_aborted:
+            try:
+                self.active_segment.txn_index.append(aborted_of(producers, completed))
+            except OSError as error:
+                raise self.log_dir.fail(error) from error
+
+    def _write(
+        self, segment: LogSegment, position: int, data: Buffer, size: int, end_offset: int
+    ) -> Reply[None] | None:
         """Write whole batches at their position, now or on the writer thread. Raises OSError.
 
         The file must be open: the batches are already counted, so only a failed disk may prevent the write.
@@ -178,11 +445,26 @@ class PartitionLog:
                 return None
             data = bytes(data)
         self.next_offset = end_offset
-        return self.pending_writes.submit(self, segment, position, data, size, end_offset)
+        reply: Reply[None] = Reply()
+        self.pending_writes.append((end_offset, segment, position + size, reply))
+        self.log_dir.writer.submit(partial(file.pwrite, data, position), self._written)
+        return reply
 
-    def written_to(self, end_offset: int) -> None:
-        """A pending write has finished: the records below `end_offset` are in the file."""
+    def _written(self, error: Exception | None) -> None:
+        """The oldest pending write has finished. On the event loop, in the order of the writes."""
+        log_dir, pending = self.log_dir, self.pending_writes
+        end_offset, segment, end, reply = pending.pop(0)
+        if error is not None or log_dir.failure is not None:
+            reply.resolve(log_dir.fail(error) if isinstance(error, OSError) else error or log_dir.storage_error())
+            self._start_flush()  # fails the requested flushes
+            return
         self.log_end_offset = end_offset
+        segment.written_size = end
+        if segment.is_sealed and (not pending or pending[0][1] is not segment):
+            segment.release_files()
+        reply.resolve(None)
+        if self.flushing.waiters:
+            self._start_flush()
 
     @property
     def has_pending_writes(self) -> bool:
@@ -195,6 +477,47 @@ class PartitionLog:
         if self.truncation.waiting:
             return self.truncation.waiting[-1][1]
         return self.pending_writes[-1][3] if self.pending_writes else None
+
+    def _take_back(self, offset: int, segment: LogSegment, position: int) -> None:
+        """Undo an append that failed before its first byte was written: forget `offset` and all later ones.
+
+        `position` is that of its first batch in `segment`. Raises KafkaError: KAFKA_STORAGE_ERROR.
+        """
+        log_dir = self.log_dir
+        try:
+            # The end of a pending write may start the next append: wait only if the segment has counted this one.
+            if segment.size != position or not self.has_pending_writes:
+                self._end_writes()
+                segment.forget(offset, position)
+            self.epochs.truncate_from_end(offset)
+            # Last, and only if necessary, what needs other files: the append may have failed for want of a descriptor.
+            if not self.producers.go_back(offset, log_dir.forget_producers_before_ms):
+                self._end_writes()
+                self._rebuild_producers()
+                self._snapshot_offset = -1
+            aborted = segment.txn_index.truncate_to(offset)
+            if aborted is not None:
+                log_dir.disk.write_atomic(*aborted)
+        except OSError as error:
+            raise log_dir.fail(error) from error
+
+    def _end_writes(self) -> None:
+        if self.has_pending_writes:
+            self.log_dir.writer.drain()
+
+    def _rebuild_producers(self) -> None:
+        """Read the producers' state at the end of a log that was truncated; snapshots above the end are removed."""
+        disk, directory = self.log_dir.disk, self.directory
+        forget_before_ms = self.log_dir.forget_producers_before_ms
+        snapshots = Snapshots(disk, directory, disk.list_directory(directory), forget_before_ms)
+        start, end = self.log_start_offset, self.log_end_offset
+        snapshots.keep_between(start, end)
+        producers = self.producers
+        if not producers.producers and not producers.has_transactions:
+            producers.clear()  # there are no producers, so their batches were not truncated either
+            producers.map_end_offset = end
+        elif not producers.go_back(end, forget_before_ms):
+            load_producers(producers, list(self.segments), snapshots, start, end)
 
     # -- reading --
 
@@ -227,7 +550,17 @@ class PartitionLog:
         if self.log_dir.failure is not None:
             raise self.log_dir.storage_error()
         try:
-            return self.reader.read(self, offset, max_bytes, min_one, end_offset, aborted, copied, is_cut)
+            return self.reader.read(
+                self.active_segment,
+                self.log_end_offset,
+                offset,
+                max_bytes,
+                min_one,
+                end_offset,
+                aborted,
+                copied,
+                is_cut,
+            )
         except OSError as error:
             raise self.log_dir.fail(error) from error
 
@@ -298,30 +631,88 @@ class PartitionLog:
 
     # -- segments --
 
+    def _must_roll(self, size: int, last_offset: int, max_timestamp: int, now_ms: int) -> bool:
+        """Whether a batch needs a new segment: it does not fit the active one, or `segment.ms` has passed."""
+        segment, config = self.active_segment, self.config
+        position = segment.size
+        return last_offset - segment.base_offset > _INT32_MAX or (
+            position > 0
+            and (
+                position + size > config.segment_bytes
+                or segment.is_index_full
+                or segment.is_due(max_timestamp, now_ms, config)
+            )
+        )
+
     def roll(self, first_offset: int = 0) -> LogSegment:
         """Seal the active segment and begin a new one at the next offset. Raises KafkaError: KAFKA_STORAGE_ERROR.
 
         `first_offset` is that of the next batch if it is higher. Segments store offsets as int32 relative to their
         first one, and compaction may leave a larger gap before a batch.
         """
-        return self.rolling.roll(self, first_offset)
-
-    def add_segment(self, segment: LogSegment) -> None:
-        """Append to `segment`, a new one, from now on."""
+        if self.truncation.cuts:
+            self.truncation.settle()
+        log_dir, config = self.log_dir, self.config
+        sealed = self.active_segment
+        is_trimmed = sealed.is_preallocated
+        base_offset = max(first_offset, self.next_offset)
+        try:
+            # `seal` needs them, and must not lack a file descriptor once there is a new segment.
+            _ = sealed.file, sealed.time_index
+            segment = LogSegment.create(
+                log_dir.disk, self.directory, base_offset, log_dir.clock.time_ms(), config.preallocated_bytes
+            )
+            sealed.seal()
+            if not self.has_pending_writes:
+                sealed.release_files()  # a log may have many segments; reads reopen them
+        except OSError as error:
+            raise log_dir.fail(error) from error
+        if config.segment_jitter_ms:
+            segment.roll_jitter_ms = log_dir.entropy.randrange(min(config.segment_jitter_ms, config.segment_ms))
+        self.flushing.segment_sealed(sealed.base_offset)
+        self.jobs.submit_until_done(self._sealing_job(sealed, is_trimmed), self.flushing.sealed_segment_synced)
         self.segments.add(segment)
         self.active_segment = segment
-        segment.configure(self.config)
-        self.flushing.names_changed()
+        segment.configure(config)
+        self.flushing.has_new_files = True
+        self.take_snapshot(base_offset)
+        self.flush()
+        return segment
+
+    def _sealing_job(self, sealed: LogSegment, is_trimmed: bool) -> Callable[[], None]:
+        disk, path, writes = self.log_dir.disk, sealed.path, sealed.index_writes()
+
+        def work() -> None:
+            if is_trimmed:
+                sync_file(disk, path)
+            if writes is not None:
+                writes()
+
+        return work
+
+    def take_snapshot(self, offset: int) -> None:
+        """Write the producers' state at `offset`, that of the next batch, on the flusher.
+
+        Each segment begins with such a snapshot, from which recovery continues.
+        """
+        disk, entries = self.log_dir.disk, list(self.producers.producers.values())
+        path = self._snapshot_path(offset)
+        self._snapshot_offset = offset
+        self.jobs.submit_until_done(
+            lambda: disk.write_atomic(path, producer_snapshot.encode(entries)),
+            # A truncation below removes the snapshot, and other records follow there.
+            is_needed=lambda: offset <= self.next_offset,
+        )
+
+    def _snapshot_path(self, offset: int) -> str:
+        return f"{self.directory}/{file_stem(offset)}{SNAPSHOT_SUFFIX}"
 
     def replace_segments(self, old: list[LogSegment], new: LogSegment) -> None:
         """Replace neighbouring segments by their compacted copy."""
         self.segments.replace(old, new)
         self.reader.forget_positions()
 
-    def remove_segments(self, segments: list[LogSegment]) -> None:
-        """Forget segments whose files are to be deleted."""
-        self.segments.remove(segments)
-        self.reader.forget_positions()
+    # -- retention --
 
     def delete_old_segments(self, now_ms: int) -> int:
         """Delete segments below the log start offset, and by `retention.bytes` and `retention.ms`; returns how many.
@@ -330,17 +721,79 @@ class PartitionLog:
         `cleanup.policy` is not `delete`, only segments below the log start offset are deleted, and never the active
         one. Raises KafkaError: KAFKA_STORAGE_ERROR.
         """
-        return Retention(self, now_ms).delete_old_segments()
+        config = self.config
+        deleted = self._delete_while(lambda s, end: end <= self.log_start_offset and s is not self.active_segment)
+        if config.is_delete and config.retention_bytes >= 0:
+            excess_bytes = self.size_bytes - config.retention_bytes
+
+            def is_excess(segment: LogSegment, _: int) -> bool:
+                nonlocal excess_bytes
+                excess_bytes -= segment.size
+                return excess_bytes >= 0
+
+            deleted += self._delete_while(is_excess)
+        if config.is_delete and config.retention_ms >= 0:
+            deleted += self._delete_while(lambda segment, _: now_ms - segment.largest_timestamp > config.retention_ms)
+        return deleted
+
+    def _delete_while(self, is_old: Callable[[LogSegment, int], bool]) -> int:
+        """Delete segments from the start of the log while `is_old(segment, its end offset)`.
+
+        Only whole segments below the high watermark are deleted, and at most `SEGMENTS_AT_ONCE`.
+        """
+        if self.truncation.cuts:
+            return 0  # the truncation may read these segments, and waiting appends go to the last one
+        old: list[LogSegment] = []
+        segments = list(self.segments)
+        try:
+            for index, segment in enumerate(segments):
+                is_last = index == len(segments) - 1
+                end = self.next_offset if is_last else segments[index + 1].base_offset
+                if end > self.high_watermark or (is_last and segment.size == 0) or not is_old(segment, end):
+                    break
+                if len(old) == SEGMENTS_AT_ONCE:
+                    break
+                old.append(segment)
+        except OSError as error:
+            raise self.log_dir.fail(error) from error
+        if not old:
+            return 0
+        # Under load there is always a pending write. It is above the high watermark, so not in these segments.
+        if len(old) == len(segments):
+            self.roll()
+        self.segments.remove(old)
+        self.reader.forget_positions()
+        self._delete_files(old)
+        self.increment_log_start_offset(self.segments[0].base_offset)
+        return len(old)
+
+    def _delete_files(self, segments: list[LogSegment]) -> None:
+        """Delete the files after `file.delete.delay.ms`, as reads may still use them."""
+        paths = []
+        try:
+            for segment in segments:
+                segment.close()  # first: a drive of Windows does not rename an open file
+                paths += segment.rename_to_deleted()
+        except OSError as error:
+            raise self.log_dir.fail(error) from error
+        self.log_dir.delete_later(paths, self.config.file_delete_delay_ms)
+        last = segments[-1].base_offset
+        _logger.info("%s-%d: deleted %d segments up to base offset %d", self.topic, self.partition, len(segments), last)
 
     def delete_records(self, offset: int) -> int:
         """Hide the records below `offset` (-1: the high watermark); returns the new log start offset.
 
         The next retention check deletes their segments. Raises KafkaError: OFFSET_OUT_OF_RANGE, POLICY_VIOLATION.
         """
-        self.increment_log_start_offset(checked_start(self, offset))
+        if not self.config.is_delete:
+            raise KafkaError(errors.POLICY_VIOLATION, f"cleanup.policy of {self.topic} does not contain delete")
+        if not -1 <= offset <= self.high_watermark:
+            reason = f"offset {offset} is not within [0, {self.high_watermark}], the high watermark"
+            raise KafkaError(errors.OFFSET_OUT_OF_RANGE, reason)
+        self.increment_log_start_offset(self.high_watermark if offset == -1 else offset)
         return self.log_start_offset
 
-    # -- truncating --
+    # -- truncating: at once in memory, then the files on the flusher (`truncation.py`) --
 
     def truncate_to(self, offset: int, *, wait: bool = True) -> bool:
         """Remove all records from `offset` on, as a follower does whose log differs from its leader's.
@@ -348,14 +801,66 @@ class PartitionLog:
         Returns whether there were any. No write may be pending. Without `wait`, appends wait until the files are cut,
         and not this call. Raises KafkaError: KAFKA_STORAGE_ERROR.
         """
-        return self.truncation.truncate_to(self, offset, wait=wait)
+        self._check_no_pending_writes()
+        if offset >= self.log_end_offset:
+            # A leader that was replaced before its first append has noted an epoch that its successor may not know.
+            self.epochs.truncate_from_end(self.log_end_offset)
+            return False
+        if offset <= self.segments[0].base_offset:
+            self.truncate_fully(offset, wait=wait)
+            return True
+        if self.log_dir.failure is not None:
+            raise self.log_dir.storage_error()
+        try:
+            kept = [segment for segment in self.segments if segment.base_offset < offset]
+            removed, last = list(self.segments)[len(kept) :], kept[-1]
+            first_removed = self.reader.position_of(offset)
+            _ = last.file, last.time_index, last.txn_index.entries  # so that no descriptor is missing halfway
+            self.segments.remove(removed)
+            position = first_removed[1] if first_removed is not None and first_removed[0] is last else None
+            last.unseal()
+            if position is not None:
+                last.forget(offset, position)
+            aborted = last.txn_index.truncate_to(offset)
+            end_offset = last.next_offset()
+        except OSError as error:
+            raise self.log_dir.fail(error) from error
+        # If the truncation removes a batch with the log start offset in its middle, the log starts at its new end, as
+        # in Kafka.
+        cut = self._shorten(removed, last, end_offset, min(self.log_start_offset, end_offset))
+        cut.position, cut.aborted = position, aborted
+        cut.is_lent = position is not None and last.is_lent_beyond(position)
+        self.truncation.add(cut, wait=wait)
+        return True
 
     def truncate_fully(self, offset: int, *, wait: bool = True) -> None:
         """Remove all records and restart at `offset`, which may be beyond the old end. `wait` as in `truncate_to`."""
-        self.truncation.truncate_fully(self, offset, wait=wait)
+        self._check_no_pending_writes()
+        if self.log_dir.failure is not None:
+            raise self.log_dir.storage_error()
+        removed, now_ms = list(self.segments), self.log_dir.clock.time_ms()
+        last = LogSegment(self.log_dir.disk, self.directory, offset, 0, now_ms)
+        last.reset()
+        last.is_preallocated = self.config.preallocated_bytes > 0
+        self.segments.remove(removed)
+        self.segments.add(last)
+        self.epochs.clear()
+        self.producers.clear()
+        cut = self._shorten(removed, last, offset, offset)
+        cut.preallocated_bytes = self.config.preallocated_bytes
+        self.truncation.add(cut, wait=wait)
 
-    def end_at(self, last: LogSegment, end_offset: int, start_offset: int) -> None:
-        """Set the offsets of a log that was truncated to `end_offset`, in the segment `last`."""
+    def _check_no_pending_writes(self) -> None:
+        if self.has_pending_writes:
+            raise RuntimeError("a log with pending writes cannot be truncated")
+
+    def _shorten(self, removed: list[LogSegment], last: LogSegment, end_offset: int, start_offset: int) -> FileCut:
+        """Truncate the log in memory; returns what is left to do with its files."""
+        for segment in removed:
+            segment.close()
+        is_start_lower = start_offset < self.log_start_offset
+        must_lower = end_offset < self.flushing.synced_offset
+        reads_producers = not self._take_producers_back(end_offset)
         self.active_segment = last
         last.configure(self.config)
         self.reader.forget_positions()
@@ -364,18 +869,87 @@ class PartitionLog:
         self.high_watermark = max(start_offset, min(self.high_watermark, end_offset))
         self.epochs.truncate_from_end(end_offset)
         self.flushing.truncated(end_offset)
-        self.rolling.snapshots_removed()
+        self._snapshot_offset = -1  # the newest snapshots are removed
         self.update_last_stable_offset()
+        cut = FileCut(
+            self.log_dir, self.directory, self.segments, removed, range(start_offset, end_offset), self._files_cut
+        )
+        cut.epochs, cut.reads_producers = self.epochs.unwritten(), reads_producers
+        if is_start_lower:
+            cut.checkpoints.append(checkpoint.LOG_START_OFFSET)  # recovery deletes a log that ends below its start
+        if is_start_lower or must_lower or self.config.is_compact:
+            cut.checkpoints += (checkpoint.RECOVERY_POINT, checkpoint.CLEANER_OFFSET)
+        return cut
+
+    def _take_producers_back(self, end_offset: int) -> bool:
+        """Whether the producers' state at the new end is known without reading the log."""
+        producers = self.producers
+        if any(cut.reads_producers for cut in self.truncation.cuts):
+            return False
+        if not producers.producers and not producers.has_transactions:
+            producers.clear()  # there are no producers, so their batches were not truncated either
+            producers.map_end_offset = end_offset
+            return True
+        return producers.go_back(end_offset, self.log_dir.forget_producers_before_ms)
+
+    def _files_cut(self, cut: FileCut) -> None:
+        self.log_dir.delete_later(cut.deleted, self.config.file_delete_delay_ms)
+        if cut.producers is not None and not self.truncation.cuts:
+            self.producers.replace_by(cut.producers)
+            self.update_last_stable_offset()
 
     # -- syncing and closing --
 
-    def flush(self) -> Reply[None]:
-        """Sync everything appended so far."""
-        return self.flushing.flush(self)
+    def flush(self, required_offset: int = 0) -> Reply[None]:
+        """Sync everything appended so far. Records below `required_offset` do not count before that."""
+        reply = self.flushing.request(self.next_offset, required_offset)
+        self._start_flush()
+        return reply
 
     def flush_if_due(self, now_ms: int) -> None:
         """Sync new records if `flush.ms` has passed since the last sync."""
-        self.flushing.flush_if_due(self, now_ms)
+        if (
+            self.next_offset > self.flushing.synced_offset
+            and now_ms - self.flushing.last_flush_ms >= self.config.flush_ms
+        ):
+            self.flush()
+
+    def _start_flush(self) -> None:
+        """Start a flush of what is written, if one is requested and none is running."""
+        flushing, target = self.flushing, self.log_end_offset
+        if flushing.is_running or not flushing.waiters:
+            return
+        if self.log_dir.failure is not None:
+            flushing.resolve_waiters(self.log_dir.storage_error())
+            return
+        if target <= flushing.synced_offset and flushing.waiters[0][0] > target:
+            return  # nothing new is written yet: the end of the pending write calls this again
+        flushing.is_running = True
+        work = self._flush_job(target)
+        self.jobs.submit(work, partial(self._flushed, work, target))
+
+    def _flush_job(self, target: int) -> Callable[[], None]:
+        # A pending truncation may still write the epochs of its moment over newer ones: these are written again then.
+        epochs = self.epochs.encode() if self.truncation.cuts else self.epochs.unwritten()
+        return self.flushing.job(self.segments, target, epochs)
+
+    def _flushed(self, work: Callable[[], None], target: int, error: Exception | None) -> None:
+        flushing, log_dir = self.flushing, self.log_dir
+        written = min(target, self.log_end_offset)  # the log may have been truncated
+        if isinstance(error, OSError):
+            error = log_dir.fail_unless_deleted(error, self.directory)
+            if error is not None and log_dir.failure is None:
+                # A truncation may run before the retry, which then replaces its epochs by older ones and syncs no
+                # later records.
+                self.epochs.mark_unwritten()
+                self.jobs.retry(work, partial(self._flushed, work, written))
+                return
+        flushing.is_running = False
+        if error is None:
+            flushing.synced_offset = max(flushing.synced_offset, written)
+            flushing.last_flush_ms = log_dir.clock.time_ms()
+        flushing.resolve_waiters(error, target)
+        self._start_flush()
 
     def close(self) -> None:
         """Write and sync all files, on this thread. No write may be pending. Raises KafkaError: KAFKA_STORAGE_ERROR."""
@@ -383,13 +957,34 @@ class PartitionLog:
             self.segments.close()
             return
         if self.truncation.cuts:
-            self.truncation.settle(self)
+            self.truncation.settle()
         if self.has_pending_writes:
             self.log_dir.writer.drain()  # appends that waited for a truncation
         try:
-            self.flushing.close(self)
+            self._sync_and_close()
         except OSError as error:
             raise self.log_dir.fail(error) from error
+
+    def _sync_and_close(self) -> None:
+        flushing, active, end_offset = self.flushing, self.active_segment, self.log_end_offset
+        is_trimmed = active.is_preallocated
+        active.seal()
+        is_empty = len(self.segments) == 1 and not active.size
+        is_synced = flushing.synced_offset == end_offset and not is_trimmed
+        if not is_empty and (not is_synced or flushing.has_new_files or self.epochs.dirty):
+            self._flush_job(end_offset)()
+        for segment in self.segments:
+            # An empty log needs index files too: after a clean shutdown, Kafka logs an error if they are missing.
+            if (segment.size or segment is active) and (writes := segment.index_writes()) is not None:
+                writes()
+                flushing.has_new_files = True
+            segment.close()
+        if self._snapshot_offset != end_offset:
+            snapshot = producer_snapshot.encode(self.producers.producers.values())
+            self.log_dir.disk.write_atomic(self._snapshot_path(end_offset), snapshot)
+        elif flushing.has_new_files and not is_empty:
+            self.log_dir.disk.fsync_directory(self.directory)
+        flushing.synced_offset = end_offset
 
     def close_files(self) -> None:
         """Close all file descriptors after the pending writes, without writing or syncing anything."""

@@ -21,7 +21,7 @@ from klamm.log.partition.valid_part import read_valid_part
 from klamm.log.producers.producer_replay import Snapshots, check_txn_index, load_producers
 from klamm.log.producers.producer_state import ProducerState
 from klamm.log.segment.segment import LogSegment, ValidPart
-from klamm.log.segment.segment_names import (
+from klamm.log.segment.segment_file import (
     DELETED_SUFFIX,
     LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.records import HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC
 from klamm.log.segment.segment import LogSegment
-from klamm.log.segment.segment_names import LOG_SUFFIX, SNAPSHOT_SUFFIX, SUFFIXES, file_stem
+from klamm.log.segment.segment_file import LOG_SUFFIX, SNAPSHOT_SUFFIX, SUFFIXES, file_stem
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk

@@ -1,212 +1,234 @@
-"""Truncating a log: at once in memory, then its files on the flusher.
+"""Cuts the files of a log that `PartitionLog` has truncated in memory.
 
-When a call returns, offsets, epochs and producers are those of the shorter log, and reads end there. Appends wait until
-the files are cut. Before that the checkpoints are lowered, with one write for many logs: after a crash, no checkpoint
-may cover records that were not appended yet.
+Offsets, epochs and producers are already those of the shorter log, and reads end there. Appends wait until the files
+are cut. Before that the checkpoints are lowered, with one write for many logs: after a crash, no checkpoint may cover
+records that were not appended yet.
 """
 
 from __future__ import annotations
 
 import errno
-from typing import TYPE_CHECKING
+from contextlib import closing
+from functools import partial
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.log.disk import checkpoint
 from klamm.log.disk.log_dir import TooManyOpenFiles
-from klamm.log.partition.file_cut import FileCut
+from klamm.log.partition import epoch_checkpoint
 from klamm.log.producers.producer_replay import Snapshots, load_producers
+from klamm.log.producers.producer_state import ProducerState
 from klamm.log.segment.segment import LogSegment
 from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from klamm.log.partition.partition_log import PartitionLog
+    from klamm.log.disk.log_dir import LogDir
+    from klamm.log.partition.jobs import LogJobs
+    from klamm.log.segment.segments import Segments
 
 
-class Cut:
-    """A truncation whose files are not cut yet."""
+_COPY_BYTES: Final = 1 << 20
 
-    def __init__(self, log: PartitionLog, files: FileCut, last: LogSegment) -> None:
-        self.log = log
-        self.files = files
-        self.last = last
-        """The segment in which the log ends."""
+
+class FileCut:
+    """The file part of a truncation, a job for the flusher. It copies what it needs, as the log changes meanwhile.
+
+    A crash may interrupt it at any point: whole segments are removed and this is synced, before the last one is cut.
+    """
+
+    def __init__(
+        self,
+        log_dir: LogDir,
+        directory: str,
+        segments: Segments,
+        removed: list[LogSegment],
+        offsets: range,
+        finished: Callable[[FileCut], None],
+    ) -> None:
+        """`segments` and `offsets` are what is left of the log. `finished` is called when the files are cut."""
+        self.finished = finished
+        self.last = last = segments.last
         self.checkpoints: list[str] = []
         """The checkpoints to lower before the files are cut."""
         self.is_started = False
+        self._disk = log_dir.disk
+        self._directory = directory
+        self._removed = removed
+        self._path = last.path
+        self.position: int | None = None
+        """Where the file of the last segment is cut."""
+        self.is_lent = False
+        """Whether reads have views of the part after that. A shorter copy then replaces the file."""
+        self.preallocated_bytes: int | None = None
+        """The size of the last segment's new file; None if the file exists."""
+        self.aborted: tuple[str, bytes] | None = None
+        """Path and content of the transaction index, if it changes."""
+        self.epochs: bytes | None = None
+        """The content of the leader epoch checkpoint, if it changes."""
+        self._start_offset, self._end_offset = offsets.start, offsets.stop
+        self._forget_before_ms = log_dir.forget_producers_before_ms
+        self._segments = [(segment.base_offset, segment.size) for segment in segments]
+        self.reads_producers = False
+        """Whether the producers' state must be read from the log."""
+        self.producers: ProducerState | None = None
+        """The state that was read."""
+        self.deleted: list[str] = []
+        """The files to delete later."""
 
-    def start(self) -> None:
-        """Lower the checkpoints, then cut the files on the flusher."""
-        if self.checkpoints:
-            self.log.log_dir.checkpoints.write(self.checkpoints).then(self._checkpoints_written)
-        else:
-            self._submit()
+    def __call__(self) -> None:
+        disk, directory = self._disk, self._directory
+        for segment in self._removed:
+            self.deleted += segment.rename_to_deleted()
+        snapshots = Snapshots(disk, directory, disk.list_directory(directory), self._forget_before_ms)
+        snapshots.keep_between(self._start_offset, self._end_offset)
+        if self.preallocated_bytes is not None:
+            self._make_segment(self.preallocated_bytes)
+        if self._removed:
+            disk.fsync_directory(directory)  # otherwise they may reappear after a crash, after new records
+        if self.position is not None:
+            self._cut(self.position)
+        if self.aborted is not None:
+            disk.write_atomic(*self.aborted)
+        if self.epochs is not None:
+            disk.write_atomic(f"{directory}/{epoch_checkpoint.FILE}", self.epochs)
+        if self.reads_producers:
+            self._read_producers(snapshots)
 
-    def _checkpoints_written(self, error: Exception | None) -> None:
-        truncation = self.log.truncation
-        if not truncation.is_next(self) or self.is_started:
-            return  # `settle` has cut the files already, or the log was closed
-        if error is None:
-            self._submit()
-        elif self.log.log_dir.failure is None:
-            self.start()  # the disk is healthy: no file descriptor was free
-        else:
-            truncation.give_up(error or self.log.log_dir.storage_error())
+    def _make_segment(self, preallocated_bytes: int) -> None:
+        file = self._disk.open(self._path, create=True)
+        try:
+            if file.size():
+                file.truncate(0)
+            if preallocated_bytes:
+                file.preallocate(preallocated_bytes)
+        finally:
+            file.close()
 
-    def _submit(self) -> None:
-        self.is_started = True
-        self.log.jobs.submit(self.files, self.done)
-
-    def done(self, error: Exception | None) -> None:
-        """The files are cut, or could not be. On the event loop."""
-        log, files, truncation = self.log, self.files, self.log.truncation
-        if not truncation.is_next(self):
-            return  # the log was closed
-        if error is not None:
-            failure = error if isinstance(error, OSError) else OSError(errno.EIO, f"a truncation failed: {error!r}")
-            reported = log.log_dir.fail_unless_deleted(failure, log.directory)
-            if reported is not None and log.log_dir.failure is None:
-                log.jobs.retry(files, self.done)
-            else:
-                truncation.give_up(reported or log.log_dir.storage_error())
+    def _cut(self, position: int) -> None:
+        if self.is_lent:
+            self._replace(position)
             return
-        truncation.cuts.pop(0)
-        log.log_dir.delete_later(files.deleted, log.config.file_delete_delay_ms)
-        if files.is_lent:
-            self.last.release_files()  # a copy has replaced the file, which readers may have mapped again
-            self.last.close()
-        if truncation.cuts:
-            truncation.cuts[0].start()
-            return
-        if files.producers is not None:
-            log.producers.replace_by(files.producers)
-            log.update_last_stable_offset()
-        truncation.resume_appends()
+        file = self._disk.open(self._path)
+        try:
+            file.truncate(position)
+            file.fsync()  # otherwise a crash may restore the removed records after new ones
+        finally:
+            file.close()
+
+    def _replace(self, position: int) -> None:
+        disk, path = self._disk, self._path
+        with closing(disk.open(path)) as source, closing(disk.open(f"{path}.tmp", create=True)) as copy:
+            copy.truncate(0)
+            for at in range(0, position, _COPY_BYTES):
+                copy.pwrite(source.pread(min(_COPY_BYTES, position - at), at), at)
+            copy.fsync()
+        self._disk.rename(f"{self._path}.tmp", self._path)
+        self._disk.fsync_directory(self._directory)
+
+    def _read_producers(self, snapshots: Snapshots) -> None:
+        """Read the state from the newest snapshot on, through separate file descriptors."""
+        segments = []
+        for base_offset, size in self._segments:
+            segment = LogSegment(self._disk, self._directory, base_offset, size, 0)
+            segment.reset()  # without an index, which would be rebuilt for a single lookup at most
+            segment.size = size
+            segments.append(segment)
+        producers = ProducerState()
+        try:
+            load_producers(producers, segments, snapshots, self._start_offset, self._end_offset)
+        finally:
+            for segment in segments:
+                segment.close()
+        self.producers = producers
 
 
 class Truncation:
-    """The truncations of one log, and the appends that wait for them."""
+    """The truncations of one log whose files are not cut yet, and the appends that wait for them."""
 
-    __slots__ = ("cuts", "waiting")
+    __slots__ = ("_directory", "_jobs", "_log_dir", "cuts", "waiting")
 
-    def __init__(self) -> None:
-        self.cuts: list[Cut] = []
-        """The truncations whose files are not cut yet, oldest first."""
+    def __init__(self, log_dir: LogDir, directory: str, jobs: LogJobs) -> None:
+        self._log_dir, self._directory, self._jobs = log_dir, directory, jobs
+        self.cuts: list[FileCut] = []
+        """The oldest first."""
         self.waiting: list[tuple[Callable[[], Reply[None] | None], Reply[None]]] = []
         """(append, reply) of the appends that wait for them."""
 
-    def is_next(self, cut: Cut) -> bool:
-        """Whether `cut` is the oldest truncation whose files are not cut yet."""
-        return bool(self.cuts) and self.cuts[0] is cut
-
-    # -- truncating --
-
-    def truncate_to(self, log: PartitionLog, offset: int, *, wait: bool) -> bool:
-        """See `PartitionLog.truncate_to`."""
-        _check_no_pending_writes(log)
-        if offset >= log.log_end_offset:
-            # A leader that was replaced before its first append has noted an epoch that its successor may not know.
-            log.epochs.truncate_from_end(log.log_end_offset)
-            return False
-        if offset <= log.segments[0].base_offset:
-            self.truncate_fully(log, offset, wait=wait)
-            return True
-        if log.log_dir.failure is not None:
-            raise log.log_dir.storage_error()
-        try:
-            kept = [segment for segment in log.segments if segment.base_offset < offset]
-            removed, last = list(log.segments)[len(kept) :], kept[-1]
-            found = log.reader.position_of(offset)
-            _open_files(last)
-            log.segments.remove(removed)
-            position = found[1] if found is not None and found[0] is last else None
-            last.unseal()
-            if position is not None:
-                last.forget(offset, position)
-            aborted = last.txn_index.truncate_to(offset)
-            end_offset = last.next_offset()
-        except OSError as error:
-            raise log.log_dir.fail(error) from error
-        # If the truncation removes a batch with the log start offset in its middle, the log starts at its new end, as
-        # in Kafka.
-        cut = self._shorten(log, removed, last, end_offset, min(log.log_start_offset, end_offset))
-        cut.files.position, cut.files.aborted = position, aborted
-        cut.files.is_lent = position is not None and last.is_lent_beyond(position)
-        self._start(log, cut, wait)
-        return True
-
-    def truncate_fully(self, log: PartitionLog, offset: int, *, wait: bool) -> None:
-        """See `PartitionLog.truncate_fully`."""
-        _check_no_pending_writes(log)
-        if log.log_dir.failure is not None:
-            raise log.log_dir.storage_error()
-        removed, now_ms = list(log.segments), log.log_dir.clock.time_ms()
-        last = LogSegment(log.log_dir.disk, log.directory, offset, 0, now_ms)
-        last.reset()
-        last.is_preallocated = log.config.preallocated_bytes > 0
-        log.segments.remove(removed)
-        log.segments.add(last)
-        log.epochs.clear()
-        log.producers.clear()
-        cut = self._shorten(log, removed, last, offset, offset)
-        cut.files.preallocated_bytes = log.config.preallocated_bytes
-        self._start(log, cut, wait)
-
-    def _shorten(
-        self, log: PartitionLog, removed: list[LogSegment], last: LogSegment, end_offset: int, start_offset: int
-    ) -> Cut:
-        """Truncate the log in memory; returns what is left to do with its files."""
-        for segment in removed:
-            segment.close()
-        is_start_lower = start_offset < log.log_start_offset
-        must_lower = end_offset < log.flushing.synced_offset
-        reads_producers = not self._take_producers_back(log, end_offset)
-        log.end_at(last, end_offset, start_offset)
-        cut = Cut(log, FileCut(log, removed, last), last)
-        cut.files.reads_producers = reads_producers
-        if is_start_lower:
-            cut.checkpoints.append(checkpoint.LOG_START_OFFSET)  # recovery deletes a log that ends below its start
-        if is_start_lower or must_lower or log.config.is_compact:
-            cut.checkpoints += (checkpoint.RECOVERY_POINT, checkpoint.CLEANER_OFFSET)
-        return cut
-
-    def _take_producers_back(self, log: PartitionLog, end_offset: int) -> bool:
-        """Whether the producers' state at the new end is known without reading the log."""
-        producers, log_dir = log.producers, log.log_dir
-        if any(cut.files.reads_producers for cut in self.cuts):
-            return False
-        if not producers.producers and not producers.has_transactions:
-            producers.clear()  # there are no producers, so their batches were not truncated either
-            producers.map_end_offset = end_offset
-            return True
-        return producers.go_back(end_offset, log_dir.clock.time_ms() - log_dir.producer_id_expiration_ms)
-
-    def _start(self, log: PartitionLog, cut: Cut, wait: bool) -> None:
+    def add(self, cut: FileCut, *, wait: bool) -> None:
+        """Cut the files after those of earlier truncations: with `wait` now, else on the flusher."""
         self.cuts.append(cut)
         if wait:
-            self.settle(log)
+            self.settle()
         elif len(self.cuts) == 1:
-            cut.start()
+            self._start(cut)
 
-    def settle(self, log: PartitionLog) -> None:
+    def _is_next(self, cut: FileCut) -> bool:
+        return bool(self.cuts) and self.cuts[0] is cut
+
+    def _start(self, cut: FileCut) -> None:
+        """Lower the checkpoints, then cut the files on the flusher."""
+        if cut.checkpoints:
+            self._log_dir.checkpoints.write(cut.checkpoints).then(partial(self._checkpoints_written, cut))
+        else:
+            self._submit(cut)
+
+    def _checkpoints_written(self, cut: FileCut, error: Exception | None) -> None:
+        if not self._is_next(cut) or cut.is_started:
+            return  # `settle` has cut the files already, or the log was closed
+        if error is None:
+            self._submit(cut)
+        elif self._log_dir.failure is None:
+            self._start(cut)  # the disk is healthy: no file descriptor was free
+        else:
+            self.give_up(error)
+
+    def _submit(self, cut: FileCut) -> None:
+        cut.is_started = True
+        self._jobs.submit(cut, partial(self._done, cut))
+
+    def _done(self, cut: FileCut, error: Exception | None) -> None:
+        """The files are cut, or could not be. On the event loop."""
+        log_dir = self._log_dir
+        if not self._is_next(cut):
+            return  # the log was closed
+        if error is not None:
+            failure = error if isinstance(error, OSError) else OSError(errno.EIO, f"a truncation failed: {error!r}")
+            reported = log_dir.fail_unless_deleted(failure, self._directory)
+            if reported is not None and log_dir.failure is None:
+                self._jobs.retry(cut, partial(self._done, cut))
+            else:
+                self.give_up(reported or log_dir.storage_error())
+            return
+        self.cuts.pop(0)
+        if cut.is_lent:
+            cut.last.release_files()  # a copy has replaced the file, which readers may have mapped again
+            cut.last.close()
+        cut.finished(cut)
+        if self.cuts:
+            self._start(self.cuts[0])
+        else:
+            self._resume_appends()
+
+    def settle(self) -> None:
         """Cut the files of all truncations now. Waits for this log's jobs. Raises KafkaError: KAFKA_STORAGE_ERROR.
 
         Does not wait for a free file descriptor, as the caller may be the one that closes connections. The truncation
         then continues by itself.
         """
-        log_dir, jobs = log.log_dir, log.jobs
+        log_dir, jobs = self._log_dir, self._jobs
         while self.cuts:
             cut = self.cuts[0]
             while jobs.running:
                 retries = jobs.retries
                 jobs.drain_once()
                 if jobs.retries > retries:
-                    raise TooManyOpenFiles(errors.KAFKA_STORAGE_ERROR, f"cannot open the files of {log.directory}")
+                    raise TooManyOpenFiles(errors.KAFKA_STORAGE_ERROR, f"cannot open the files of {self._directory}")
             if log_dir.failure is not None:
                 break
-            if not self.is_next(cut) or cut.is_started:
+            if not self._is_next(cut) or cut.is_started:
                 continue
             cut.is_started = True
             if cut.checkpoints:
@@ -215,14 +237,14 @@ class Truncation:
                 except KafkaError:
                     cut.is_started = False
                     if log_dir.failure is None:
-                        cut.start()  # the disk is healthy: no file descriptor was free
+                        self._start(cut)  # the disk is healthy: no file descriptor was free
                     raise
             error: Exception | None = None
             try:
-                cut.files()
+                cut()
             except Exception as caught:
                 error = caught
-            cut.done(error)
+            self._done(cut, error)
         if log_dir.failure is not None:
             raise log_dir.storage_error()
 
@@ -234,8 +256,7 @@ class Truncation:
         self.waiting.append((append, reply))
         return reply
 
-    def resume_appends(self) -> None:
-        """The files are cut."""
+    def _resume_appends(self) -> None:
         while self.waiting and not self.cuts:
             append, reply = self.waiting.pop(0)
             try:
@@ -258,57 +279,3 @@ class Truncation:
         """The log was closed or its disk has failed: its files are not cut, and waiting appends fail."""
         self.cuts.clear()
         self.refuse_appends(error)
-
-
-def take_back(log: PartitionLog, offset: int, segment: LogSegment, position: int) -> None:
-    """Undo an append that failed before its first byte was written: forget `offset` and all later ones.
-
-    `position` is that of its first batch in `segment`. Raises KafkaError: KAFKA_STORAGE_ERROR.
-    """
-    log_dir = log.log_dir
-    try:
-        # The end of a pending write may start the next append: wait for it only if the segment has counted this one.
-        if segment.size != position or not log.has_pending_writes:
-            _end_writes(log)
-            segment.forget(offset, position)
-        log.epochs.truncate_from_end(offset)
-        # Last, and only if necessary, what needs other files: the append may have failed for want of a descriptor.
-        if not log.producers.go_back(offset, log_dir.clock.time_ms() - log_dir.producer_id_expiration_ms):
-            _end_writes(log)
-            _rebuild_producers(log)
-            log.rolling.snapshots_removed()
-        aborted = segment.txn_index.truncate_to(offset)
-        if aborted is not None:
-            log_dir.disk.write_atomic(*aborted)
-    except OSError as error:
-        raise log_dir.fail(error) from error
-
-
-def _end_writes(log: PartitionLog) -> None:
-    if log.has_pending_writes:
-        log.log_dir.writer.drain()
-
-
-def _check_no_pending_writes(log: PartitionLog) -> None:
-    if log.has_pending_writes:
-        raise RuntimeError("a log with pending writes cannot be truncated")
-
-
-def _open_files(segment: LogSegment) -> None:
-    """Open and load what truncating `segment` needs, so that it does not fail halfway for want of a file descriptor."""
-    _ = segment.file, segment.time_index, segment.txn_index.entries
-
-
-def _rebuild_producers(log: PartitionLog) -> None:
-    """Read the producers' state at the end of a log that was truncated; snapshots above the end are removed."""
-    disk, directory = log.log_dir.disk, log.directory
-    forget_before_ms = log.log_dir.clock.time_ms() - log.log_dir.producer_id_expiration_ms
-    snapshots = Snapshots(disk, directory, disk.list_directory(directory), forget_before_ms)
-    start, end = log.log_start_offset, log.log_end_offset
-    snapshots.keep_between(start, end)
-    producers = log.producers
-    if not producers.producers and not producers.has_transactions:
-        producers.clear()  # there are no producers, so their batches were not truncated either
-        producers.map_end_offset = end
-    elif not producers.go_back(end, forget_before_ms):
-        load_producers(producers, list(log.segments), snapshots, start, end)

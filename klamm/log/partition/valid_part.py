@@ -14,9 +14,8 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto import records
 from klamm.kproto.records import HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC, NO_TIMESTAMP
 from klamm.log.producers.producer_replay import aborted_of, take_batch
-from klamm.log.segment.offset_index import OffsetIndex
+from klamm.log.segment.indexes import OffsetIndex, TimeIndex
 from klamm.log.segment.segment import LogSegment, ValidPart
-from klamm.log.segment.time_index import TimeIndex
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import File

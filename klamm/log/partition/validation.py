@@ -1,19 +1,24 @@
-"""How a leader checks a batch before it appends it, and converts it for storage.
+"""Checks batches before they are appended. A leader also converts them for storage.
 
-The complete check, for batches that the short one in `leader_append.py` does not accept. Error codes are Kafka's.
-`record_checks.py` checks the records.
+`prepare` is the complete check, for batches that the short one in `PartitionLog.append_as_leader` does not accept.
+Error codes are Kafka's. `record_checks.py` checks the records.
 """
 
 from __future__ import annotations
 
+import logging
 from typing import Final
 
 from klamm.kproto import compression, errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import Batch
+from klamm.log.disk.disk import Buffer
 from klamm.log.log_config import LogConfig
 from klamm.log.partition.record_checks import InvalidRecords as InvalidRecords
 from klamm.log.partition.record_checks import TakesLong, stored_form, takes_long, too_large
+from klamm.log.producers.producer_state import read_marker
+
+_logger = logging.getLogger(__name__)
 
 CLIENT: Final = 0
 """The origin of a batch: a client's Produce request."""
@@ -75,3 +80,31 @@ def prepare(data: memoryview, origin: int, config: LogConfig, now_ms: int, *, at
     if config.is_log_append_time:
         records.set_max_timestamp(view, now_ms, True)
     return view
+
+
+def replicated_batches(batches: Buffer, expected: int, leader_epoch: int | None, name: str) -> list[Batch]:
+    """The whole batches from a leader that the log `name`, which ends at `expected`, appends. Raises KafkaError."""
+    valid = []
+    for batch in records.batches(batches):
+        records.validate_batch(batch.view)
+        if batch.base_offset < expected or batch.last_offset < batch.base_offset:
+            raise KafkaError(
+                errors.CORRUPT_MESSAGE,
+                f"batch with offsets {batch.base_offset} to {batch.last_offset}, expected {expected}",
+            )
+        if leader_epoch is not None and batch.partition_leader_epoch > leader_epoch:
+            # A leader that is replaced while it sends a response may include later records. This log may differ from
+            # the new leader's before them, and would keep the difference forever (KAFKA-18723).
+            _logger.info(
+                "%s: skipped batches from offset %d on, their leader epoch is %d and that of the fetch is %d",
+                name,
+                batch.base_offset,
+                batch.partition_leader_epoch,
+                leader_epoch,
+            )
+            break
+        if batch.producer_id >= 0 and batch.attributes & records.CONTROL:
+            read_marker(batch.view)
+        expected = batch.next_offset
+        valid.append(batch)
+    return valid

@@ -15,15 +15,13 @@ from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.records import LOG_OVERHEAD
 from klamm.log.producers import producer_snapshot
 from klamm.log.producers.producer_state import CompletedTxn, ProducerState, aborted_txn, read_marker
-from klamm.log.segment.index_entries import CorruptIndex
+from klamm.log.segment.indexes import CorruptIndex
 from klamm.log.segment.segment import LogSegment
-from klamm.log.segment.segment_file import BatchHeader
-from klamm.log.segment.segment_names import SNAPSHOT_SUFFIX, file_stem
+from klamm.log.segment.segment_file import SNAPSHOT_SUFFIX, BatchHeader, file_stem
 from klamm.log.segment.txn_index import AbortedTxn
 
 if TYPE_CHECKING:
-    from klamm.log.disk.buffers import Buffer
-    from klamm.log.disk.disk import Disk
+    from klamm.log.disk.disk import Buffer, Disk
 
 _logger = logging.getLogger(__name__)
 

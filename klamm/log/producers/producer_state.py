@@ -16,11 +16,10 @@ from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import NO_PRODUCER_EPOCH, NO_SEQUENCE
 from klamm.log.producers.producer_entry import BATCHES_KEPT, NO_TXN, BatchMetadata, BatchRow, ProducerStateEntry
-from klamm.log.producers.verification import Verification
 from klamm.log.segment.txn_index import AbortedTxn
 
 if TYPE_CHECKING:
-    from klamm.log.disk.buffers import Buffer
+    from klamm.log.disk.disk import Buffer
 
 STEPS_KEPT: Final = 512
 """How many batches above the high watermark can be undone without reading the log."""
@@ -49,6 +48,33 @@ class CompletedTxn(NamedTuple):
 _new = tuple.__new__
 _Step = tuple[int, int, ProducerStateEntry | None]
 """A change by one batch: its offset, its producer id, and the producer's previous entry."""
+
+
+class Verification:
+    """Verifies that the coordinator knows a producer's transaction before its first batch is appended (KIP-890).
+
+    Otherwise a delayed batch could open a transaction that is never ended. The code that asks the coordinator holds
+    this object and sets its result. A marker or a first batch removes it from the log, so that a later result has no
+    effect. `lowest_sequence` is the lowest sequence number in the producer's epoch so far.
+    """
+
+    __slots__ = ("begins_at_zero", "begun_ms", "lowest_sequence", "producer_epoch", "verified_epoch")
+
+    def __init__(self, producer_epoch: int, sequence: int, begun_ms: int, begins_at_zero: bool = False) -> None:
+        self.producer_epoch = producer_epoch
+        self.lowest_sequence = sequence
+        self.begun_ms = begun_ms
+        self.begins_at_zero = begins_at_zero
+        """Whether each transaction has a new epoch, and so begins with sequence number 0 (transaction version 2)."""
+        self.verified_epoch: int | None = None
+        """The epoch whose transaction has the partition, as confirmed by the coordinator."""
+
+    def add_batch(self, producer_epoch: int, sequence: int) -> None:
+        """Another batch of the producer needs the verification; requests may overtake each other."""
+        if producer_epoch > self.producer_epoch:
+            self.producer_epoch, self.lowest_sequence = producer_epoch, sequence
+        elif producer_epoch == self.producer_epoch:
+            self.lowest_sequence = min(self.lowest_sequence, sequence)
 
 
 class ProducerState:

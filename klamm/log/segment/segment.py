@@ -8,15 +8,12 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from klamm.kproto.records import HEADER, LOG_OVERHEAD, MAGIC, NO_TIMESTAMP
-from klamm.log.segment.index_entries import CorruptIndex
-from klamm.log.segment.index_writes import IndexWrites
-from klamm.log.segment.offset_index import OffsetIndex
-from klamm.log.segment.segment_file import SPAN, SegmentFile
-from klamm.log.segment.segment_names import OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX
-from klamm.log.segment.time_index import TimeIndex
+from klamm.log.segment.indexes import CorruptIndex, OffsetIndex, TimeIndex
+from klamm.log.segment.segment_file import OFFSET_INDEX_SUFFIX, SPAN, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, SegmentFile
 from klamm.log.segment.txn_index import AbortedTxn, TxnIndex
 
 if TYPE_CHECKING:
@@ -343,7 +340,7 @@ class LogSegment(SegmentFile):
             jobs.append((self._stem + OFFSET_INDEX_SUFFIX, *rows))
         if self._time_index is not None and (rows := self._time_index.unwritten()) is not None:
             jobs.append((self._stem + TIME_INDEX_SUFFIX, *rows))
-        return IndexWrites(self._disk, self.path, jobs) if jobs else None
+        return partial(_write_indexes, self._disk, self.path, jobs) if jobs else None
 
     def find(self, offset: int, end: int, *, is_read: bool = False) -> tuple[int, int, int] | None:
         """`find_from` the position that the index has for `offset`."""
@@ -392,3 +389,18 @@ class LogSegment(SegmentFile):
                 self._max_timestamp, self.max_timestamp_offset = header[8], header[0] + header[6]
         if position == 0:
             self.rolling_timestamp = None
+
+
+def _write_indexes(disk: Disk, segment_path: str, jobs: list[tuple[str, int, bytes]]) -> None:
+    """On any thread: `jobs` has (path, position, data), copied from the segment before."""
+    for path, position, data in jobs:
+        file = disk.open(path, create=True)
+        try:
+            if data or file.size():
+                file.pwrite(data, position)
+                file.truncate(position + len(data))
+                file.fsync()
+        finally:
+            file.close()
+        if not disk.exists(segment_path):
+            disk.remove(path)  # the segment was deleted before its index had a file

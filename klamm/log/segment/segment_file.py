@@ -1,4 +1,4 @@
-"""The `.log` file of a segment: its descriptor, its mapping and the headers of its batches.
+"""The names of a segment's files, and its `.log` file: the descriptor, the mapping and the headers of its batches.
 
 Large reads are views of the mapped file, which only the kernel touches, and small ones are copies. A file is never
 shortened where a view of it may still be in use.
@@ -8,20 +8,27 @@ from __future__ import annotations
 
 import errno
 import struct
+import weakref
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC, MAGIC_AT, batches
-from klamm.log.segment.lent_views import LentViews
 from klamm.log.segment.open_segments import OPENED
-from klamm.log.segment.segment_names import DELETED_SUFFIX, LOG_SUFFIX, SUFFIXES, file_stem
 from klamm.system.descriptors import is_short
 
 if TYPE_CHECKING:
-    from klamm.log.disk.buffers import Buffer
-    from klamm.log.disk.disk import Disk, File
+    from klamm.log.disk.disk import Buffer, Disk, File
+
+LOG_SUFFIX: Final = ".log"
+OFFSET_INDEX_SUFFIX: Final = ".index"
+TIME_INDEX_SUFFIX: Final = ".timeindex"
+TXN_INDEX_SUFFIX: Final = ".txnindex"
+SNAPSHOT_SUFFIX: Final = ".snapshot"
+DELETED_SUFFIX: Final = ".deleted"
+SUFFIXES: Final = (LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, SNAPSHOT_SUFFIX)
 
 _INT64: Final = struct.Struct(">q")
 _INT32: Final = struct.Struct(">i")
@@ -35,6 +42,11 @@ MESSAGE_SIZE_MIN: Final = 26
 
 BatchHeader = tuple[int, int, int, int, int, int, int, int, int, int, int, int, int]
 """The fields of `records.HEADER`."""
+
+
+def file_stem(offset: int) -> str:
+    """The name of a segment's files without the suffix: its base offset with 20 digits."""
+    return f"{offset:020d}"
 
 
 class SegmentFile:
@@ -65,7 +77,8 @@ class SegmentFile:
         """The mapped file, with its size at that time."""
         self._lent_end = 0
         """The end of what reads got from `_view`."""
-        self._lent_views = LentViews()
+        self._lent_views: list[tuple[weakref.ref[object], int]] = []
+        """Earlier mappings that reads may still use, each with the end of the part that was lent."""
 
     @property
     def path(self) -> str:
@@ -124,13 +137,16 @@ class SegmentFile:
         """Map the file again for the next read. The kernel unmaps it when the last lent view is released."""
         view, self._view = self._view, None
         if view is not None:
-            self._lent_views.add(view, self._lent_end)
+            self._lent_views = [lent for lent in self._lent_views if lent[0]() is not None]
+            if self._lent_end:
+                with suppress(TypeError):  # a copy of a file in memory
+                    self._lent_views.append((weakref.ref(view.obj), self._lent_end))
         self._lent_end = 0
 
     def is_lent_beyond(self, position: int) -> bool:
         """Whether a view of the file beyond `position` may still be in use."""
         self._drop_view()
-        return self._lent_views.reach_beyond(position)
+        return any(mapping() is not None and end > position for mapping, end in self._lent_views)
 
     def headers(self, position: int, end: int) -> Iterator[tuple[int, BatchHeader]]:
         """(position, header) of the batches from `position`, a batch boundary, to `end`; stops at an incomplete one."""
@@ -232,7 +248,7 @@ class SegmentFile:
             try:
                 self._disk.rename(path, path + DELETED_SUFFIX)
             except FileNotFoundError:
-                continue  # never written, or just removed by `IndexWrites`
+                continue  # never written, or just removed by the job of `index_writes`
             renamed.append(path + DELETED_SUFFIX)
         return renamed
 

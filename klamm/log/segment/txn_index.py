@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import struct
 from bisect import bisect_left
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from klamm.log.segment.index_entries import CorruptIndex
+from klamm.log.segment.indexes import CorruptIndex
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
@@ -86,17 +86,21 @@ class TxnIndex:
     def path(self) -> str:
         return self._path
 
+    def since(self, offset: int) -> Iterator[AbortedTxn]:
+        """The transactions whose markers are at `offset` or later, in their order."""
+        entries = self.entries
+        start = bisect_left(entries, offset, key=attrgetter("last_offset"))
+        return map(entries.__getitem__, range(start, len(entries)))
+
     def collect(self, fetch_offset: int, upper_bound: int) -> tuple[list[AbortedTxn], bool]:
         """The aborted transactions that overlap [fetch_offset, upper_bound), and whether these are all."""
-        found: list[AbortedTxn] = []
-        entries = self.entries
-        for index in range(bisect_left(entries, fetch_offset, key=attrgetter("last_offset")), len(entries)):
-            aborted = entries[index]
+        overlapping: list[AbortedTxn] = []
+        for aborted in self.since(fetch_offset):
             if aborted.first_offset < upper_bound:
-                found.append(aborted)
+                overlapping.append(aborted)
             if aborted.last_stable_offset >= upper_bound:
-                return found, True
-        return found, False
+                return overlapping, True
+        return overlapping, False
 
     def truncate_to(self, offset: int) -> tuple[str, bytes] | None:
         """Remove transactions with a marker at `offset` or above. Returns the file's path and content if it changes."""

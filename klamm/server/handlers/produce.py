@@ -22,7 +22,7 @@ from klamm.kproto.frame import SCRATCH_BYTES
 from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
-from klamm.log.partition.leader_append import Appended
+from klamm.log.partition.partition_log import Appended
 from klamm.log.partition.validation import NotOneBatch
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Pace, Work, do_at_once

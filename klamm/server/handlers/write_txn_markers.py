@@ -24,8 +24,7 @@ from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker
 
 if TYPE_CHECKING:
-    from klamm.log.partition.leader_append import Appended
-    from klamm.runtime.reply import Reply
+    from klamm.log.partition.partition_log import Appended
     from klamm.server.replication.partition import Partition
 
 Marker = WriteTxnMarkersRequest.WritableTxnMarker

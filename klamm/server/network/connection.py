@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Protocol
 
 from klamm.kproto.errors import ProtocolError
@@ -424,6 +423,3 @@ class Connection(Stream):
     def give_up(self) -> None:
         self._hooks.fault(self, ProtocolError("its incomplete request holds memory that other requests need"))
         self.abort()
-
-
-ConnectionFactory = Callable[[], Connection]

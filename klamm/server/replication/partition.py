@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.log.partition import leader_append, validation
+from klamm.log.partition import validation
 from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
 from klamm.log.partition.record_checks import TakesLong
 from klamm.runtime.reply import Reply
@@ -20,9 +20,7 @@ from klamm.server.replication.replica import Replica, Wakeable
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
 if TYPE_CHECKING:
-    from klamm.log.partition.leader_append import Appended
-    from klamm.log.partition.partition_log import PartitionLog
-    from klamm.runtime.reply import Reply
+    from klamm.log.partition.partition_log import Appended, PartitionLog
     from klamm.runtime.runtime import Runtime
     from klamm.server.replication.isr import IsrChange, Replication
 
@@ -152,7 +150,7 @@ class Partition(Replica):
             raise KafkaError(errors.INVALID_TOPIC_EXCEPTION, f"only brokers can write to {self.topic}")
         if acks == -1 and self.min_insync_replicas > len(self.isr):
             raise KafkaError(errors.NOT_ENOUGH_REPLICAS)
-        appended = leader_append.append(self.log, batches, self.leader_epoch, now_ms, origin, at_once=at_once)
+        appended = self.log.append_as_leader(batches, self.leader_epoch, now_ms=now_ms, origin=origin, at_once=at_once)
         return self._appended(appended, len(batches))
 
     def wake_followers(self) -> None:
@@ -205,7 +203,7 @@ class Partition(Replica):
         if isinstance(batch, Exception):
             return batch
         try:
-            appended = leader_append.append_prepared(self.log, batch, self.leader_epoch, now_ms)
+            appended = self.log.append_prepared(batch, self.leader_epoch, now_ms)
             return self._appended(appended, len(batch))
         except Exception as error:
             return error

@@ -17,9 +17,8 @@ from klamm.server.replication.transaction_verification import NotVerified
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message
-    from klamm.log.partition.leader_append import Appended
+    from klamm.log.partition.partition_log import Appended
     from klamm.runtime.clock import Clock, Timer
-    from klamm.runtime.reply import Reply
     from klamm.server.replication.partition import Partition
 
 Result = ProduceResponse.TopicProduceResponse.PartitionProduceResponse

@@ -16,7 +16,7 @@ from klamm.runtime.reply import Reply
 from klamm.server.replication.transaction_partitions import Operation
 
 if TYPE_CHECKING:
-    from klamm.log.partition.leader_append import Appended
+    from klamm.log.partition.partition_log import Appended
     from klamm.runtime.runtime import Runtime
     from klamm.server.config.settings import Settings
     from klamm.server.replication.partition import Partition

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_right
 from collections import defaultdict, deque
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
@@ -106,9 +106,7 @@ def _aborted_from(log: PartitionLog, offset: int) -> Iterator[AbortedTxn]:
     """The transactions whose abort markers are at `offset` or later, in their order."""
     segment: LogSegment | None = log.segments.floor(offset)
     while segment is not None:
-        entries = segment.txn_index.entries
-        for index in range(bisect_left(entries, offset, key=attrgetter("last_offset")), len(entries)):
-            yield entries[index]
+        yield from segment.txn_index.since(offset)
         segment = log.segments.after(segment)
 
 

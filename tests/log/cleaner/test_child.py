@@ -184,8 +184,7 @@ def _is_waiting_within_a_pass(pid: int) -> bool:
 
 def test_the_child_exits_with_its_parent(tmp_path: Path) -> None:
     """A killed node leaves no process that writes into its directory, or waits to do so."""
-    # Several times what is cleaned before the first check of the limit.
-    batches = [build_batch([Record(n, 1000, b"k", b"v" * 10_000)], base_offset=n) for n in range(7000)]
+    batches = [build_batch([Record(n, 1000, b"k", b"v" * 10_000)], base_offset=n) for n in range(100)]
     plan = _plan(tmp_path / "slow", batches)
     code = f"""
 import subprocess
@@ -193,8 +192,10 @@ from klamm.log.cleaner.child import CleanerChild
 from klamm.log.cleaner.plan import CleanerSettings, CleaningPlan, PlannedSegment
 
 class Printed(subprocess.Popen):
-    def __init__(self, *args, **kwargs):
-        super().__init__(*args, **kwargs)
+    def __init__(self, command, **kwargs):
+        # Otherwise a quick pass ends before the first check of the limit.
+        check_at_once = "from klamm.log.cleaner import throttle; throttle.CHECK_INTERVAL_MS = 0; "
+        super().__init__([*command[:-1], check_at_once + command[-1]], **kwargs)
         print(self.pid, flush=True)
 
 subprocess.Popen = Printed

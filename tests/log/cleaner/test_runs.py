@@ -17,8 +17,9 @@ from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk import checkpoint
 from klamm.log.log_config import LogConfig
 from klamm.log.partition.partition_log import PartitionLog
-from klamm.runtime.io_thread import DeferredIo, InlineIo, IoThread
+from klamm.runtime.io_thread import InlineIo, IoThread
 from tests.clock import START_MS, FakeTimer
+from tests.deferred_io import DeferredIo
 from tests.log.conftest import Lab
 
 CONFIG: dict[str, Any] = {

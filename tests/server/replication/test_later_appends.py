@@ -15,13 +15,13 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.request import RequestContext
 from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
-from klamm.runtime.io_thread import DeferredIo
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
 from klamm.runtime.steps import do_at_once
 from klamm.server.handlers import produce
 from klamm.server.network.dispatch import AcksZeroError
 from klamm.server.replication.partition import Partition
+from tests.deferred_io import DeferredIo
 from tests.log.conftest import Lab
 from tests.loop_watchdog import LoopWatchdog
 

@@ -47,7 +47,7 @@ async def test_partitions_are_created_and_deleted_in_steps(lab: Lab, loop_watchd
         await broker.applied().future()  # also when there is nothing to apply
         await eventually(lambda: broker.applied_offset(lab.image.offset) == lab.image.offset, timeout_s=60)
     assert len(logs.logs) == PARTITIONS
-    assert abs(len(logs.directories[0].logs) - len(logs.directories[1].logs)) <= 1
+    assert abs(len(logs.logs_in[logs.directories[0]]) - len(logs.logs_in[logs.directories[1]])) <= 1
     last = list(logs.logs.values())[-1]
     data = build_batch([Record(0, 0, b"k", b"v")], producer_id=1, producer_epoch=0, base_sequence=0)
     await lab[1].produced(data, index=last.partition)

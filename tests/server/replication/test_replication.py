@@ -12,11 +12,11 @@ from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.log.partition import partition_log
 from klamm.log.partition.partition_log import PartitionLog
-from klamm.runtime.io_thread import DeferredIo
 from klamm.server.quotas.replication_quota import ReplicationQuota
 from klamm.server.replication.followed_partition import FollowedPartition
 from klamm.server.replication.partition import Partition
 from klamm.server.replication.replicas import Replicas
+from tests.deferred_io import DeferredIo
 from tests.server.replication.replication_lab import TOPIC, TOPIC_ID, Lab, LabBroker, batch
 
 

@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from klamm.metadata.scram_keys import keys_of, salted_password
-from klamm.runtime.io_thread import DeferredIo
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
 from klamm.server.security.sasl.exchange import AuthenticationError, Identity
@@ -20,6 +19,7 @@ from klamm.server.security.sasl.plain import PlainExchange
 from klamm.server.security.sasl.scram import Credential, ScramExchange
 from klamm.server.security.sasl.token_validation import SignedTokens, TokenRules, UnsecuredTokens
 from tests.clock import FakeClock
+from tests.deferred_io import DeferredIo
 
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule"
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto import records
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.records import HEADER_SIZE, LOG_OVERHEAD, NO_TIMESTAMP
-from klamm.log.segment.segment_names import LOG_SUFFIX, OFFSET_INDEX_SUFFIX
+from klamm.log.segment.segment_file import LOG_SUFFIX, OFFSET_INDEX_SUFFIX
 from klamm.log.tools.dump.batch_walk import SIZE_MIN, Unreadable, records_of, walk
 from klamm.log.tools.dump.data_files import OFFSET_INDEX, DataFile
 from klamm.log.tools.dump.facts import DumpOptions, Fact, Facts, damage

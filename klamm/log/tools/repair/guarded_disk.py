@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from klamm.log.disk.disk import RealDisk, RealFile
-from klamm.log.segment.segment_names import LOG_SUFFIX
+from klamm.log.segment.segment_file import LOG_SUFFIX
 
 if TYPE_CHECKING:
     from klamm.log.tools.repair.actions import Actions

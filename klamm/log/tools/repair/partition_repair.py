@@ -16,7 +16,7 @@ from klamm.kproto.uuids import uuid_text
 from klamm.log.disk.log_dir import LogDir
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import epoch_checkpoint, partition_metadata, recovery
-from klamm.log.segment.segment_names import (
+from klamm.log.segment.segment_file import (
     LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,
     SUFFIXES,

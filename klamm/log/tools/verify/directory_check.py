@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from klamm.log.dirs import meta_properties
 from klamm.log.dirs.meta_properties import MetaProperties
@@ -24,12 +24,6 @@ _SET_ASIDE: Final = {
     "future": ("an unfinished move from another log directory", "continued if the replica is on this broker"),
     "stray": ("a partition that was unknown to the metadata at an earlier start", "ignored; delete it manually"),
 }
-
-
-class LookingDisk(Protocol):
-    """A disk that can check whether another process holds a lock."""
-
-    def is_locked(self, path: str) -> bool: ...
 
 
 @dataclass

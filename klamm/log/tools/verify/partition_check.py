@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.log.disk import checkpoint
 from klamm.log.partition import epoch_checkpoint, partition_metadata
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
-from klamm.log.segment.segment_names import LOG_SUFFIX, file_stem
+from klamm.log.segment.segment_file import LOG_SUFFIX, file_stem
 from klamm.log.tools.dump import data_files
 from klamm.log.tools.dump.batch_walk import BatchAt
 from klamm.log.tools.dump.data_files import data_file

@@ -13,8 +13,8 @@ from klamm.log.producers import producer_snapshot
 from klamm.log.producers.producer_entry import ProducerStateEntry
 from klamm.log.producers.producer_replay import aborted_of, take_batch
 from klamm.log.producers.producer_state import ProducerState
-from klamm.log.segment.index_entries import CorruptIndex
-from klamm.log.segment.segment_names import SNAPSHOT_SUFFIX, TXN_INDEX_SUFFIX, file_stem
+from klamm.log.segment.indexes import CorruptIndex
+from klamm.log.segment.segment_file import SNAPSHOT_SUFFIX, TXN_INDEX_SUFFIX, file_stem
 from klamm.log.segment.txn_index import AbortedTxn, TxnIndex
 from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Finding, Report
 

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from klamm.kproto import records
 from klamm.kproto.errors import ProtocolError
-from klamm.log.dirs.dir_checkpoints import METADATA_TOPIC
-from klamm.log.segment.segment_names import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_stem
+from klamm.log.disk.checkpoint import METADATA_TOPIC
+from klamm.log.segment.segment_file import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_stem
 from klamm.log.tools.dump.batch_walk import BatchAt, Unreadable, find_batch, walk
 from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Damage, Finding, Report
 from klamm.log.tools.verify.index_check import OffsetIndexCheck, TimeIndexCheck

@@ -1,0 +1,210 @@
+"""The offset index and the time index of a segment: increasing pairs of numbers, held in memory as two arrays.
+
+The index of the active segment grows only in memory. Entries missing in its file (`unwritten`) are written at a roll
+and at the close. After a crash the index is rebuilt from its segment, as the file may not match what was synced.
+"""
+
+from __future__ import annotations
+
+import sys
+from array import array
+from bisect import bisect_left, bisect_right
+from typing import ClassVar, Final
+
+from klamm.kproto.records import NO_TIMESTAMP
+
+_IS_LITTLE_ENDIAN: Final = sys.byteorder == "little"
+
+
+class CorruptIndex(Exception):
+    """An index file that is missing or invalid; it is rebuilt from its segment."""
+
+
+class IndexEntries:
+    """Sorted entries (key, int32) with int32 or int64 keys, big-endian in the file."""
+
+    __slots__ = ("_dirty_from", "_keys", "_values", "base_offset")
+
+    key_type: ClassVar[str]
+    """The array type code of the keys: i or q."""
+    entry_size: ClassVar[int]
+    """Bytes of an entry in the file."""
+
+    def __init__(self, base_offset: int, data: bytes | None = None) -> None:
+        """`data` is the content of the file, with the zeros that Kafka preallocates at its end; None if there is no
+        file.
+        """
+        self.base_offset = base_offset
+        self._dirty_from: int | None = 0 if data is None else None
+        self._keys, self._values = array(self.key_type), array("i")
+        if data:
+            used = _used(data, self.entry_size)
+            self._decode(data[:used])
+            if used < len(data):
+                self._dirty_from = len(self._keys)  # the file has to be trimmed
+
+    def __len__(self) -> int:
+        return len(self._keys)
+
+    def _decode(self, data: bytes) -> None:
+        words = array("i", data)
+        width = self.entry_size // 4
+        keys = array("i", bytes(len(words) // width * (width - 1) * 4))
+        for n in range(width - 1):
+            keys[n :: width - 1] = words[n::width]
+        self._keys.frombytes(keys.tobytes())
+        self._values = words[width - 1 :: width]
+        if _IS_LITTLE_ENDIAN:
+            self._keys.byteswap()
+            self._values.byteswap()
+
+    def _encode(self, start: int) -> bytes:
+        keys, values = self._keys[start:], self._values[start:]
+        if _IS_LITTLE_ENDIAN:
+            keys.byteswap()
+            values.byteswap()
+        key_words = array("i", keys.tobytes())
+        width = self.entry_size // 4
+        words = array("i", bytes(len(values) * self.entry_size))
+        for n in range(width - 1):
+            words[n::width] = key_words[n :: width - 1]
+        words[width - 1 :: width] = values
+        return words.tobytes()
+
+    def _append(self, key: int, value: int) -> None:
+        if self._dirty_from is None:
+            self._dirty_from = len(self._keys)
+        self._keys.append(key)
+        self._values.append(value)
+
+    def _keep(self, count: int) -> None:
+        """Remove all entries after the first `count`."""
+        if count < len(self._keys):
+            del self._keys[count:], self._values[count:]
+            self._dirty_from = 0
+
+    def clear(self) -> None:
+        self._keep(0)
+        self._dirty_from = 0
+
+    def unwritten(self) -> tuple[int, bytes] | None:
+        """(position, bytes) to write to the file, and marks them as written; None if it is up to date.
+
+        The file ends with these bytes.
+        """
+        start = self._dirty_from
+        if start is None:
+            return None
+        self._dirty_from = None
+        return start * self.entry_size, self._encode(start)
+
+
+def _used(data: bytes, size: int) -> int:
+    """The content without the zeros at its end. Only the first entry can be all zeros, as entries increase."""
+    count = len(data) // size
+    if count < 2 or any(data[(count - 1) * size : count * size]):
+        return count * size
+    return -(-len(data.rstrip(b"\0")) // size) * size
+
+
+class OffsetIndex(IndexEntries):
+    """The file `.index`: where the search for an offset starts.
+
+    An entry has the offset relative to the segment's base offset, and the byte position, both int32. As in Kafka it has
+    the *last* offset of the batch at the position, so that a lookup of that offset finds its batch.
+    """
+
+    __slots__ = ()
+
+    key_type = "i"
+    entry_size = 8
+
+    def check(self, segment_size: int) -> None:
+        """Raise CorruptIndex if the last entry is impossible in a segment of `segment_size` bytes."""
+        if self._keys:
+            relative, position = self._keys[-1], self._values[-1]
+            if relative < 0 or not 0 < position < segment_size:  # the first batch never has an entry
+                raise CorruptIndex(f"the index ends with offset {relative} at {position} of {segment_size} bytes")
+
+    def append(self, offset: int, position: int) -> None:
+        self._append(offset - self.base_offset, position)
+
+    def entries(self) -> list[tuple[int, int]]:
+        """(absolute offset, position) of every entry."""
+        return [(self.base_offset + n, position) for n, position in zip(self._keys, self._values, strict=True)]
+
+    def lookup(self, offset: int) -> tuple[int, int]:
+        """The last entry (absolute offset, position) up to `offset`; (base offset, 0) if there is none."""
+        index = bisect_right(self._keys, offset - self.base_offset)
+        if index == 0:
+            return self.base_offset, 0
+        return self.base_offset + self._keys[index - 1], self._values[index - 1]
+
+    def floor_position(self, position: int) -> tuple[int, int]:
+        """The last entry (absolute offset, position) up to `position`; (base offset, 0) if there is none."""
+        index = bisect_right(self._values, position)
+        if index == 0:
+            return self.base_offset, 0
+        return self.base_offset + self._keys[index - 1], self._values[index - 1]
+
+    def entry_from(self, position: int) -> tuple[int, int] | None:
+        """The first entry (absolute offset, position) from `position` on; None if there is none."""
+        index = bisect_left(self._values, position)
+        if index == 0 and self._values and self._values[0] == position:
+            index = 1  # Kafka's search skips the first entry if it has exactly this position
+        return (self.base_offset + self._keys[index], self._values[index]) if index < len(self._values) else None
+
+    def truncate_to(self, offset: int) -> None:
+        """Remove the entries from `offset` on."""
+        self._keep(bisect_left(self._keys, offset - self.base_offset))
+
+
+class TimeIndex(IndexEntries):
+    """The file `.timeindex`: where the search for a timestamp starts.
+
+    An entry has an int64 timestamp and an int32 offset relative to the segment's base offset: no record up to that
+    offset has a higher timestamp. Timestamps are strictly increasing; other entries are not added.
+    """
+
+    __slots__ = ()
+
+    key_type = "q"
+    entry_size = 12
+
+    def check(self) -> None:
+        """Raise CorruptIndex if the last entries are impossible."""
+        if len(self._keys) > 1 and self._keys[-2] > self._keys[-1]:
+            raise CorruptIndex(f"the time index ends with timestamp {self._keys[-1]} after {self._keys[-2]}")
+        if self._values and self._values[-1] < 0:
+            raise CorruptIndex("the time index ends with an offset below the base offset")
+
+    @property
+    def last_timestamp(self) -> int:
+        """The highest timestamp; -1 without entries."""
+        return self._keys[-1] if self._keys else NO_TIMESTAMP
+
+    def maybe_append(self, timestamp: int, offset: int) -> None:
+        """Append an entry, unless the last one has the same or a higher timestamp."""
+        if timestamp > self.last_timestamp:
+            self._append(timestamp, offset - self.base_offset)
+
+    def entries(self) -> list[tuple[int, int]]:
+        """(timestamp, absolute offset) of every entry."""
+        return [(timestamp, self.base_offset + n) for timestamp, n in zip(self._keys, self._values, strict=True)]
+
+    def last_entry(self) -> tuple[int, int]:
+        """(timestamp, absolute offset) of the last entry; (-1, base offset) if there is none."""
+        return self._at(len(self._keys) - 1)
+
+    def lookup(self, timestamp: int) -> tuple[int, int]:
+        """The last entry (timestamp, absolute offset) up to `timestamp`; (-1, base offset) if there is none."""
+        return self._at(bisect_right(self._keys, timestamp) - 1)
+
+    def _at(self, position: int) -> tuple[int, int]:
+        if position < 0:
+            return NO_TIMESTAMP, self.base_offset
+        return self._keys[position], self.base_offset + self._values[position]
+
+    def truncate_to(self, offset: int) -> None:
+        """Remove the entries from `offset` on."""
+        self._keep(bisect_left(self._values, offset - self.base_offset))
