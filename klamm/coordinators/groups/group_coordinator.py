@@ -12,10 +12,11 @@ from typing import Final, TypeVar
 
 from klamm.coordinators.groups.classic.classic_group import join_error
 from klamm.coordinators.groups.classic.member_requests import sync_error
-from klamm.coordinators.groups.consumer.consumer_description import DescribedConsumerGroup, description_error
+from klamm.coordinators.groups.consumer.consumer_description import ConsumerDescription, DescribedConsumerGroup
 from klamm.coordinators.groups.consumer.consumer_heartbeat import heartbeat_error
 from klamm.coordinators.groups.consumer.heartbeat_checks import check_request
 from klamm.coordinators.groups.consumer.pattern_refresh import pattern_error
+from klamm.coordinators.groups.epoch_group import HiddenTopics
 from klamm.coordinators.groups.group import DescribedGroup
 from klamm.coordinators.groups.group_events import GroupEvents
 from klamm.coordinators.groups.group_listing import (
@@ -28,16 +29,13 @@ from klamm.coordinators.groups.group_listing import (
 from klamm.coordinators.groups.group_records import GROUP_RECORD_TYPES
 from klamm.coordinators.groups.group_settings import GroupSettings, GroupValues, TimesByGroup, default_values
 from klamm.coordinators.groups.group_shard import GroupShard
-from klamm.coordinators.groups.hidden_topics import HiddenTopics
 from klamm.coordinators.groups.misplaced_groups import MisplacedGroups
 from klamm.coordinators.groups.offsets.group_offsets import GroupOffsets, OffsetReader
 from klamm.coordinators.groups.offsets.prepared_commit import PreparedCommit, commit_error, prepare
-from klamm.coordinators.groups.share.share_description import DescribedShareGroup
-from klamm.coordinators.groups.share.share_description import description_error as share_description_error
+from klamm.coordinators.groups.share.share_description import DescribedShareGroup, ShareDescription
 from klamm.coordinators.groups.share.share_groups import ShareGroups, ShareStates
 from klamm.coordinators.groups.streams.streams_checks import check_request as check_streams_request
-from klamm.coordinators.groups.streams.streams_description import DescribedStreamsGroup
-from klamm.coordinators.groups.streams.streams_description import description_error as streams_description_error
+from klamm.coordinators.groups.streams.streams_description import DescribedStreamsGroup, StreamsDescription
 from klamm.coordinators.groups.streams.streams_response import StreamsResult
 from klamm.coordinators.groups.streams.streams_response import heartbeat_error as streams_error
 from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition
@@ -330,7 +328,7 @@ class GroupCoordinator:
     ) -> list[DescribedConsumerGroup] | Reply[list[DescribedConsumerGroup]]:
         """ConsumerGroupDescribe."""
         return self._describe(
-            group_ids, lambda shard, ids: shard.consumer_description.describe(context, ids), description_error
+            group_ids, lambda shard, ids: shard.consumer_description.describe(context, ids), ConsumerDescription.error
         )
 
     def describe_share_groups(
@@ -338,7 +336,7 @@ class GroupCoordinator:
     ) -> list[DescribedShareGroup] | Reply[list[DescribedShareGroup]]:
         """ShareGroupDescribe."""
         return self._describe(
-            group_ids, lambda shard, ids: shard.share_description.describe(context, ids), share_description_error
+            group_ids, lambda shard, ids: shard.share_description.describe(context, ids), ShareDescription.error
         )
 
     def describe_streams_groups(
@@ -346,7 +344,7 @@ class GroupCoordinator:
     ) -> list[DescribedStreamsGroup] | Reply[list[DescribedStreamsGroup]]:
         """StreamsGroupDescribe."""
         return self._describe(
-            group_ids, lambda shard, ids: shard.streams_description.describe(context, ids), streams_description_error
+            group_ids, lambda shard, ids: shard.streams_description.describe(context, ids), StreamsDescription.error
         )
 
     def _describe(

@@ -24,13 +24,12 @@ from klamm.coordinators.groups.consumer.downgrade import Downgrade
 from klamm.coordinators.groups.consumer.member_removal import MemberRemoval
 from klamm.coordinators.groups.consumer.pattern_refresh import PatternRefresh
 from klamm.coordinators.groups.consumer.upgrade import Upgrade
-from klamm.coordinators.groups.epoch_group import EpochGroup
+from klamm.coordinators.groups.epoch_group import EpochGroup, HiddenTopics
 from klamm.coordinators.groups.group import Group, Groups
 from klamm.coordinators.groups.group_events import GroupEvents
 from klamm.coordinators.groups.group_listing import GroupListing
 from klamm.coordinators.groups.group_settings import GroupSettings, TimesByGroup, default_values
 from klamm.coordinators.groups.group_topics import GroupTopics
-from klamm.coordinators.groups.hidden_topics import HiddenTopics
 from klamm.coordinators.groups.offsets.offset_commands import OffsetCommands
 from klamm.coordinators.groups.offsets.offset_table import OffsetTable
 from klamm.coordinators.groups.offsets.prepared_commit import PreparedCommit
@@ -114,7 +113,7 @@ class GroupShard:
         self.consumers = ConsumerHeartbeat(parts, Upgrade(self.topics, consumer, removal).replace)
         self._classic_members = ClassicMembers(parts, downgrade)
         self.streams = StreamsHeartbeat(self.groups, self.topics, settings.streams, parts.times, clock, events)
-        self.streams_description = StreamsDescription(self.groups, hidden_topics)
+        self.streams_description = StreamsDescription(self.groups, self.topics, hidden_topics)
         self.consumer_description = ConsumerDescription(self.groups, self.topics, consumer.assignors[0], hidden_topics)
         group_times = times or TimesByGroup(default_values)
         self.shares = ShareHeartbeat(self.groups, self.topics, settings.share, group_times, clock, events)

@@ -9,8 +9,8 @@ from klamm.kproto.errors import KafkaError
 
 JOINS: Final = 0
 LEAVES: Final = -1
-LEAVES_FOR_A_WHILE: Final = -2
-"""Special member epochs. A static member that leaves for a while keeps its work until its session ends."""
+STATIC_LEAVE: Final = -2
+"""Special member epochs. After a static leave, a member keeps its work until its session ends."""
 
 
 class EpochMember(Protocol):
@@ -66,7 +66,7 @@ def check_static(member: M | None, member_id: str, instance_id: str) -> M:
 
 def check_released(member: EpochMember, member_id: str, instance_id: str) -> None:
     """Raises UNRELEASED_INSTANCE_ID unless the member with that instance id has left."""
-    if member.epoch != LEAVES_FOR_A_WHILE:
+    if member.epoch != STATIC_LEAVE:
         raise KafkaError(
             errors.UNRELEASED_INSTANCE_ID,
             f"Static member {member_id} with instance id {instance_id} cannot join the group because the instance id "

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from klamm.coordinators.groups.consumer.consumer_description import description_error
+from klamm.coordinators.groups.consumer.consumer_description import ConsumerDescription
 from klamm.kproto.messages.consumer_group_describe import ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse
 from klamm.kproto.request import RequestContext
 from klamm.runtime.reply import Reply, mapped
@@ -17,6 +17,6 @@ def handle(
         request,
         broker.groups.serves_consumer_groups,
         lambda group_ids: broker.groups.describe_consumer_groups(context, group_ids),
-        description_error,
+        ConsumerDescription.error,
     )
     return mapped(groups, lambda described: ConsumerGroupDescribeResponse(groups=described))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from klamm.coordinators.groups.share.share_description import description_error
+from klamm.coordinators.groups.share.share_description import ShareDescription
 from klamm.kproto.messages.share_group_describe import ShareGroupDescribeRequest, ShareGroupDescribeResponse
 from klamm.kproto.request import RequestContext
 from klamm.runtime.reply import Reply, mapped
@@ -17,6 +17,6 @@ def handle(
         request,
         broker.groups.serves_share_groups,
         lambda group_ids: broker.groups.describe_share_groups(context, group_ids),
-        description_error,
+        ShareDescription.error,
     )
     return mapped(groups, lambda described: ShareGroupDescribeResponse(groups=described))

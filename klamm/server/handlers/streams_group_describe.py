@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from klamm.coordinators.groups.streams.streams_description import DescribedStreamsGroup, description_error
+from klamm.coordinators.groups.streams.streams_description import DescribedStreamsGroup, StreamsDescription
 from klamm.kproto.messages.streams_group_describe import StreamsGroupDescribeRequest, StreamsGroupDescribeResponse
 from klamm.kproto.request import RequestContext
 from klamm.runtime.reply import Reply, mapped
@@ -33,6 +33,6 @@ def handle(
         request,
         broker.groups.serves_streams_groups,
         lambda group_ids: broker.groups.describe_streams_groups(context, group_ids),
-        description_error,
+        StreamsDescription.error,
     )
     return mapped(groups, respond)

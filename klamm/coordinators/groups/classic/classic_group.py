@@ -10,7 +10,6 @@ from enum import Enum
 from typing import TYPE_CHECKING, Final, Protocol
 
 from klamm.coordinators.groups.classic.classic_member import ClassicMember, Protocols
-from klamm.coordinators.groups.classic.classic_records import group_tombstone
 from klamm.coordinators.groups.classic.rebalance_members import RebalanceMembers
 from klamm.coordinators.groups.group import DescribedGroup, Group, Groups
 from klamm.coordinators.groups.shared_values import shared_set
@@ -19,7 +18,7 @@ from klamm.coordinators.runtime.partitioner import java_bucket
 from klamm.kproto import errors
 from klamm.kproto.consumer_protocol import ConsumerProtocolSubscription
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.kproto.group_records import GroupMetadataValue
+from klamm.kproto.group_records import GroupMetadataKey, GroupMetadataValue
 from klamm.kproto.messages.join_group import JoinGroupResponse
 from klamm.runtime.reply import Reply
 
@@ -416,7 +415,7 @@ class ClassicGroup(Group):
             raise KafkaError(errors.NON_EMPTY_GROUP)
 
     def tombstones(self) -> list[CoordinatorRecord]:
-        return [group_tombstone(self.group_id)]
+        return [CoordinatorRecord(GroupMetadataKey(group=self.group_id), None)]
 
     def unloaded(self, code: int) -> None:
         for member in self.members.values():

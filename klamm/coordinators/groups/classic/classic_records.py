@@ -46,7 +46,3 @@ def group_record(group: ClassicGroup, assignments: Mapping[str, bytes]) -> Coord
         ],
     )
     return CoordinatorRecord(g.GroupMetadataKey(group=group.group_id), value, _VERSION)
-
-
-def group_tombstone(group_id: str) -> CoordinatorRecord:
-    return CoordinatorRecord(g.GroupMetadataKey(group=group_id), None)

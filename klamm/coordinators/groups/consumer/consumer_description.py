@@ -3,71 +3,36 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
-from klamm.coordinators.groups.consumer.consumer_group import ConsumerGroup, consumer_group
+from klamm.coordinators.groups.consumer.consumer_group import ConsumerGroup
 from klamm.coordinators.groups.consumer.consumer_member import ConsumerMember
+from klamm.coordinators.groups.epoch_group import Description, HiddenTopics
 from klamm.coordinators.groups.group import Groups
 from klamm.coordinators.groups.group_topics import GroupTopics
-from klamm.coordinators.groups.hidden_topics import HiddenTopics, check_visible
-from klamm.coordinators.runtime.coordinator_record import Entry
-from klamm.kproto import errors
-from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.consumer_group_describe import Assignment, ConsumerGroupDescribeResponse, TopicPartitions
-from klamm.kproto.request import RequestContext
-from klamm.log.machine import Decision
 
 DescribedConsumerGroup: TypeAlias = ConsumerGroupDescribeResponse.DescribedGroup
 _CLASSIC, _CONSUMER = 0, 1
 
 
-def description_error(group_id: str, code: int, message: str | None = None) -> DescribedConsumerGroup:
-    return DescribedConsumerGroup(
-        error_code=code,
-        error_message=message,
-        group_id=group_id,
-        group_state="",
-        group_epoch=0,
-        assignment_epoch=0,
-        assignor_name="",
-        members=[],
-    )
-
-
-class ConsumerDescription:
-    """Responses wait for the commit of what they show."""
+class ConsumerDescription(Description[ConsumerGroup, DescribedConsumerGroup]):
+    kind, row = ConsumerGroup, DescribedConsumerGroup
 
     def __init__(self, groups: Groups, topics: GroupTopics, default_assignor: str, hidden_topics: HiddenTopics) -> None:
-        self._groups, self._topics, self._default_assignor = groups, topics, default_assignor
-        self._hidden_topics = hidden_topics
+        super().__init__(groups, topics, hidden_topics)
+        self._default_assignor = default_assignor
 
-    def describe(
-        self, context: RequestContext, group_ids: Iterable[str]
-    ) -> Decision[list[DescribedConsumerGroup], Entry]:
-        return Decision([self._describe(context, group_id) for group_id in group_ids])
-
-    def _describe(self, context: RequestContext, group_id: str) -> DescribedConsumerGroup:
-        try:
-            group = consumer_group(self._groups, group_id)
-            members = [self._member(group, member) for member in group.members.values()]
-            topics = {
-                topic.topic_name
-                for member in members
-                for assignment in (member.assignment, member.target_assignment)
-                for topic in assignment.topic_partitions
-            }
-            check_visible(self._hidden_topics, context, topics)
-        except KafkaError as error:
-            return description_error(group_id, error.code, error.message)
-        return DescribedConsumerGroup(
-            error_code=errors.NONE,
-            group_id=group_id,
-            group_state=group.state_name,
-            group_epoch=group.epoch,
-            assignment_epoch=group.target_epoch,
-            assignor_name=group.subscriptions.preferred_assignor(self._default_assignor),
-            members=members,
-        )
+    def details(self, group: ConsumerGroup) -> tuple[dict[str, Any], set[str]]:
+        members = [self._member(group, member) for member in group.members.values()]
+        topics = {
+            topic.topic_name
+            for member in members
+            for assignment in (member.assignment, member.target_assignment)
+            for topic in assignment.topic_partitions
+        }
+        assignor = group.subscriptions.preferred_assignor(self._default_assignor)
+        return {"assignor_name": assignor, "members": members}, topics
 
     def _member(self, group: ConsumerGroup, member: ConsumerMember) -> DescribedConsumerGroup.Member:
         current = {

@@ -14,12 +14,11 @@ from klamm.coordinators.groups.consumer.consumer_member import NOTHING, Consumer
 from klamm.coordinators.groups.consumer.consumer_records import described_by, group_tombstones, placed_by
 from klamm.coordinators.groups.consumer.subscriptions import ResolvedPattern, Subscriptions
 from klamm.coordinators.groups.epoch_group import NO_TARGET
-from klamm.coordinators.groups.group import CommitTopic, Groups
+from klamm.coordinators.groups.group import CommitTopic
 from klamm.coordinators.groups.shared_values import shared_set
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import errors
 from klamm.kproto import group_records as g
-from klamm.kproto.errors import KafkaError
 
 
 class ConsumerState(Enum):
@@ -180,13 +179,3 @@ def _release(taken: dict[bytes, dict[int, int]], owned: Owned, epoch: int) -> No
                 del of_topic[partition]
         if not of_topic:
             taken.pop(topic_id, None)
-
-
-def consumer_group(groups: Groups, group_id: str) -> ConsumerGroup:
-    """The group. Raises GROUP_ID_NOT_FOUND if there is none, or if it is of another type."""
-    group = groups.get(group_id)
-    if group is None:
-        raise KafkaError(errors.GROUP_ID_NOT_FOUND, f"Group {group_id} not found.")
-    if not isinstance(group, ConsumerGroup):
-        raise KafkaError(errors.GROUP_ID_NOT_FOUND, f"Group {group_id} is not a consumer group.")
-    return group

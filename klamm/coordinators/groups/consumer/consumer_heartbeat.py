@@ -25,7 +25,7 @@ from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.groups.member_checks import (
     JOINS,
     LEAVES,
-    LEAVES_FOR_A_WHILE,
+    STATIC_LEAVE,
     check_released,
     check_static,
 )
@@ -81,7 +81,7 @@ class ConsumerHeartbeat:
         """`pattern_error`: why the pattern of the request is invalid. As in Kafka, the member is checked first."""
         changes = Changes()
         try:
-            if request.member_epoch in (LEAVES, LEAVES_FOR_A_WHILE):
+            if request.member_epoch in (LEAVES, STATIC_LEAVE):
                 return changes.decide(self._leave(changes, request))
             return changes.decide(self._beat(changes, context, request, pattern_error))
         except KafkaError as error:
@@ -104,10 +104,10 @@ class ConsumerHeartbeat:
         else:
             known = group.static_member(request.instance_id)
             member = check_static(known, request.member_id, request.instance_id)
-            if request.member_epoch == LEAVES_FOR_A_WHILE:
+            if request.member_epoch == STATIC_LEAVE:
                 # The next member with this instance id gets the partitions, if it joins within the session.
                 left = member._replace(
-                    epoch=LEAVES_FOR_A_WHILE,
+                    epoch=STATIC_LEAVE,
                     revoking=NOTHING,
                     assigned={topic_id: dict.fromkeys(parts, 0) for topic_id, parts in member.assigned.items()},
                 )

@@ -53,6 +53,10 @@ class ConsumerMember(NamedTuple):
         """The member in its next epoch, which may be the same."""
         return self._replace(epoch=epoch, previous_epoch=self.epoch, state=state, assigned=assigned, revoking=revoking)
 
+    @property
+    def must_revoke(self) -> bool:
+        return self.state == MemberState.UNREVOKED
+
     def is_reconciled_to(self, epoch: int) -> bool:
         return self.state == MemberState.STABLE and self.epoch == epoch
 

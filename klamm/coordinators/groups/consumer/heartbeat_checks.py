@@ -8,7 +8,7 @@ from klamm.coordinators.groups import member_checks
 from klamm.coordinators.groups.consumer.consumer_group import ConsumerGroup
 from klamm.coordinators.groups.consumer.consumer_member import ConsumerMember, owns_only
 from klamm.coordinators.groups.group_settings import ConsumerSettings
-from klamm.coordinators.groups.member_checks import JOINS, LEAVES, LEAVES_FOR_A_WHILE, require
+from klamm.coordinators.groups.member_checks import JOINS, LEAVES, STATIC_LEAVE, require
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
@@ -31,10 +31,10 @@ def check_request(api_version: int, request: ConsumerGroupHeartbeatRequest, sett
             request.subscribed_topic_names is not None or request.subscribed_topic_regex is not None,
             "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
         )
-    elif epoch == LEAVES_FOR_A_WHILE:
+    elif epoch == STATIC_LEAVE:
         require(request.instance_id is not None, "InstanceId can't be null.")
     else:
-        require(epoch >= LEAVES_FOR_A_WHILE, "MemberEpoch is invalid.")
+        require(epoch >= STATIC_LEAVE, "MemberEpoch is invalid.")
     if request.server_assignor is not None and request.server_assignor not in settings.assignors:
         raise KafkaError(
             errors.UNSUPPORTED_ASSIGNOR,

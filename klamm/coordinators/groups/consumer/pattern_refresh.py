@@ -14,9 +14,9 @@ from klamm.coordinators.groups.consumer.consumer_member import ConsumerMember
 from klamm.coordinators.groups.consumer.pattern_classes import PatternError
 from klamm.coordinators.groups.consumer.subscriptions import ResolvedPattern, Subscriptions
 from klamm.coordinators.groups.consumer.topic_pattern import compile_pattern
+from klamm.coordinators.groups.epoch_group import HiddenTopics
 from klamm.coordinators.groups.group import Groups
 from klamm.coordinators.groups.group_topics import GroupTopics
-from klamm.coordinators.groups.hidden_topics import HiddenTopics
 from klamm.coordinators.runtime.changes import Changes
 from klamm.coordinators.runtime.coordinator_record import Entry
 from klamm.kproto import errors

@@ -10,7 +10,6 @@ from typing import Any
 
 from klamm.coordinators.groups.assignors.group_spec import Assignment
 from klamm.coordinators.groups.epoch_group import NO_TARGET, EpochGroup
-from klamm.coordinators.groups.group import Groups
 from klamm.coordinators.groups.share.share_member import NOTHING, ShareMember
 from klamm.coordinators.groups.share.share_partitions import SharePartitions
 from klamm.coordinators.groups.share.share_records import described_by, group_tombstones, partitions_of, placed_by
@@ -120,13 +119,3 @@ class ShareGroup(EpochGroup[ShareMember]):
 
     def tombstones(self) -> list[CoordinatorRecord]:
         return list(group_tombstones(self.group_id, self.members))
-
-
-def share_group(groups: Groups, group_id: str) -> ShareGroup:
-    """The group. Raises GROUP_ID_NOT_FOUND if there is none, or if it is of another type."""
-    group = groups.get(group_id)
-    if group is None:
-        raise KafkaError(errors.GROUP_ID_NOT_FOUND, f"Group {group_id} not found.")
-    if not isinstance(group, ShareGroup):
-        raise KafkaError(errors.GROUP_ID_NOT_FOUND, f"Group {group_id} is not a share group.")
-    return group

@@ -12,14 +12,14 @@ from typing import NamedTuple
 from klamm.coordinators.groups.assignors.group_spec import Assignment, MemberSpec
 from klamm.coordinators.groups.assignors.java_order import member_order, name_order
 from klamm.coordinators.groups.assignors.simple_assignor import assign_shares
+from klamm.coordinators.groups.epoch_group import Sessions
 from klamm.coordinators.groups.group import Groups
 from klamm.coordinators.groups.group_events import GroupEvents
 from klamm.coordinators.groups.group_settings import GroupTimes, ShareSettings, TimesByGroup
 from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.groups.member_checks import JOINS, LEAVES, check_epoch, require
-from klamm.coordinators.groups.member_deadlines import SESSION_EXPIRED, Cause, Key, deadline
 from klamm.coordinators.groups.share import share_records as records
-from klamm.coordinators.groups.share.share_group import ShareGroup, share_group
+from klamm.coordinators.groups.share.share_group import ShareGroup
 from klamm.coordinators.groups.share.share_member import NOTHING, ShareMember
 from klamm.coordinators.groups.share.share_offsets import Offsets
 from klamm.coordinators.groups.share.share_partitions import ByTopic, joined, uninitialized
@@ -77,7 +77,7 @@ class ShareHeartbeat:
     ) -> None:
         self._groups, self._topics, self._settings = groups, topics, settings
         self._times, self._clock, self._events = times, clock, events
-        self._session_end = deadline(self._expire, SESSION_EXPIRED)
+        self._sessions = Sessions(ShareGroup, groups, events, self._remove)
         self._requested_ms: dict[str, dict[bytes, int]] = {}
         """When partitions of a group's topics were last sent to the share coordinator."""
 
@@ -93,7 +93,7 @@ class ShareHeartbeat:
         """The group is loaded: its members have one session timeout to send a heartbeat."""
         timeout_ms = self._times_of(group.group_id).session_timeout_ms
         for member_id in group.members:
-            self._set_session(changes, group.group_id, member_id, timeout_ms)
+            self._sessions.set_session(changes, group.group_id, member_id, timeout_ms)
 
     def _times_of(self, group_id: str) -> GroupTimes:
         return self._times.of(self._topics.image, group_id, "share")
@@ -101,7 +101,7 @@ class ShareHeartbeat:
     # Leaving
 
     def _leave(self, changes: Changes, context: RequestContext, request: ShareGroupHeartbeatRequest) -> Heartbeat:
-        group = share_group(self._groups, request.group_id)
+        group = ShareGroup.named(self._groups, request.group_id)
         self._remove(changes, group, group.member(request.member_id))
         log.info("member %s has left group %s", request.member_id, group.group_id)
         self._events.add(group.group_id, "leave", "", member_id=request.member_id, client_id=context.client_id or "")
@@ -114,18 +114,6 @@ class ShareHeartbeat:
             )
         )
 
-    def _set_session(self, changes: Changes, group_id: str, member_id: str, timeout_ms: int) -> None:
-        changes.set_timer(("session", group_id, member_id), timeout_ms, self._session_end)
-
-    def _expire(self, changes: Changes, key: Key, cause: Cause) -> None:
-        _, group_id, member_id = key
-        group = self._groups.get(group_id)
-        member = group.members.get(member_id) if isinstance(group, ShareGroup) else None
-        if isinstance(group, ShareGroup) and member is not None:
-            log.info("member %s is removed from group %s: %s", member_id, group_id, cause.reason)
-            self._events.add(group_id, "remove", cause.reason, member_id=member_id, client_id=member.client_id)
-            self._remove(changes, group, member)
-
     def _remove(self, changes: Changes, group: ShareGroup, member: ShareMember) -> None:
         group_id, epoch = group.group_id, group.epoch + 1
         changes.records += records.member_tombstones(group_id, member.member_id)
@@ -135,7 +123,7 @@ class ShareHeartbeat:
             self._requested_ms.pop(group_id, None)
             # The next member need not wait for the assignment interval.
             changes.records.append(records.target_epoch_record(group_id, epoch, 0))
-        changes.cancel_timer(("session", group_id, member.member_id), if_appended=True)
+        self._sessions.cancel(changes, group_id, member.member_id)
 
     # Joining and staying
 
@@ -154,7 +142,7 @@ class ShareHeartbeat:
         times = self._times_of(group.group_id)
         epoch = self._update_epoch(changes, group, member, updated)
         placed = self._place(changes, group, updated, epoch, times.assignment_interval_ms)
-        self._set_session(changes, group.group_id, member_id, times.session_timeout_ms)
+        self._sessions.set_session(changes, group.group_id, member_id, times.session_timeout_ms)
         response = ShareGroupHeartbeatResponse(
             error_code=errors.NONE,
             member_id=member_id,
@@ -175,7 +163,7 @@ class ShareHeartbeat:
         known = self._groups.get(group_id)
         if known is None and request.member_epoch != JOINS:
             raise KafkaError(errors.GROUP_ID_NOT_FOUND, f"Share group {group_id} not found.")
-        group = ShareGroup(group_id) if known is None else share_group(self._groups, group_id)
+        group = ShareGroup(group_id) if known is None else ShareGroup.named(self._groups, group_id)
         if request.member_id not in group.members and len(group.members) >= size_max:
             message = f"The share group has reached its maximum capacity of {size_max} members."
             raise KafkaError(errors.GROUP_MAX_SIZE_REACHED, message)

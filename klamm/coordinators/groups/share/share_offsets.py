@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from klamm.coordinators.groups.group import Groups
 from klamm.coordinators.groups.group_topics import GroupTopics
-from klamm.coordinators.groups.share.share_group import ShareGroup, share_group
+from klamm.coordinators.groups.share.share_group import ShareGroup
 from klamm.coordinators.groups.share.share_partitions import NO_PARTITIONS, ByTopic, SharePartitions, joined
 from klamm.coordinators.groups.share.share_records import partitions_record
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, Entry
@@ -112,7 +112,7 @@ class ShareOffsets:
         """The group is created if there is none."""
         group_id = request.group_id
         try:
-            group = share_group(self._groups, group_id) if group_id in self._groups else ShareGroup(group_id)
+            group = ShareGroup.named(self._groups, group_id) if group_id in self._groups else ShareGroup(group_id)
             group.validate_delete()
         except KafkaError as error:
             return Decision(alter_error(error.code, error.message))
@@ -137,7 +137,7 @@ class ShareOffsets:
     def begin_deleting(self, request: DeleteShareGroupOffsetsRequest) -> Decision[Deleting, Entry]:
         """Topics whose deletion has failed before can be deleted again."""
         try:
-            group = share_group(self._groups, request.group_id)
+            group = ShareGroup.named(self._groups, request.group_id)
             group.validate_delete()
         except KafkaError as error:
             return Decision(delete_error(error.code, error.message))

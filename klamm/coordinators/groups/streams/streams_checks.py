@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from klamm.coordinators.groups.member_checks import JOINS, LEAVES_FOR_A_WHILE, require
+from klamm.coordinators.groups.member_checks import JOINS, STATIC_LEAVE, require
 from klamm.coordinators.groups.streams.configured_topology import ConfiguredTopology
 from klamm.coordinators.groups.streams.streams_group import StreamsGroup
 from klamm.coordinators.groups.streams.tasks import Tasks, task_set
@@ -37,10 +37,10 @@ def check_request(request: StreamsGroupHeartbeatRequest) -> None:
                     f"Changelog topic {changelog.name} must have an undefined partition count, but it is set to "
                     f"{changelog.partitions}.",
                 )
-    elif epoch == LEAVES_FOR_A_WHILE:
+    elif epoch == STATIC_LEAVE:
         require(request.instance_id is not None, "InstanceId can't be null.")
     else:
-        require(epoch > LEAVES_FOR_A_WHILE, f"MemberEpoch is {epoch}, but must be greater than or equal to -2.")
+        require(epoch > STATIC_LEAVE, f"MemberEpoch is {epoch}, but must be greater than or equal to -2.")
     given = [getattr(request, field) is not None for field, _ in _ROLES]
     require(all(given) or not any(given), "If one task-type is non-null, all must be non-null.")
     require(epoch == JOINS or topology is None, "Topology can only be provided when (re-)joining.")

@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
-from klamm.coordinators.groups.group import Groups
-from klamm.coordinators.groups.hidden_topics import HiddenTopics
-from klamm.coordinators.groups.streams.streams_group import StreamsGroup, TaskOffsets, streams_group
+from klamm.coordinators.groups.epoch_group import Description
+from klamm.coordinators.groups.streams.streams_group import StreamsGroup, TaskOffsets
 from klamm.coordinators.groups.streams.streams_member import StreamsMember
 from klamm.coordinators.groups.streams.tasks import Task, Tasks, TaskSet, by_subtopology
-from klamm.coordinators.runtime.coordinator_record import Entry
-from klamm.kproto import errors
-from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.streams_group_describe import (
     Assignment,
     Endpoint,
@@ -22,9 +18,7 @@ from klamm.kproto.messages.streams_group_describe import (
     TaskOffset,
     TopicInfo,
 )
-from klamm.kproto.request import RequestContext
 from klamm.kproto.streams_group_records import TopicInfo as StoredTopic
-from klamm.log.machine import Decision
 
 DescribedStreamsGroup: TypeAlias = StreamsGroupDescribeResponse.DescribedGroup
 _Topology = DescribedStreamsGroup.Topology
@@ -34,54 +28,18 @@ ASSIGNOR: Final = "sticky"
 _NO_OFFSETS: Final = TaskOffsets()
 
 
-def description_error(group_id: str, code: int, message: str | None = None) -> DescribedStreamsGroup:
-    return DescribedStreamsGroup(
-        error_code=code,
-        error_message=message,
-        group_id=group_id,
-        group_state="",
-        group_epoch=0,
-        assignment_epoch=0,
-        members=[],
-    )
+class StreamsDescription(Description[StreamsGroup, DescribedStreamsGroup]):
+    kind, row = StreamsGroup, DescribedStreamsGroup
+    without_group = {}
+    refusal = "The described group uses topics that the client is not authorized to describe."
 
-
-class StreamsDescription:
-    """Responses wait for the commit of what they show."""
-
-    def __init__(self, groups: Groups, hidden_topics: HiddenTopics) -> None:
-        self._groups, self._hidden_topics = groups, hidden_topics
-
-    def describe(
-        self, context: RequestContext, group_ids: Iterable[str]
-    ) -> Decision[list[DescribedStreamsGroup], Entry]:
-        return Decision([self._describe(context, group_id) for group_id in group_ids])
-
-    def _describe(self, context: RequestContext, group_id: str) -> DescribedStreamsGroup:
-        try:
-            group = streams_group(self._groups, group_id)
-            self._check_visible(context, group)
-        except KafkaError as error:
-            return description_error(group_id, error.code, error.message)
-        return DescribedStreamsGroup(
-            error_code=errors.NONE,
-            group_id=group_id,
-            group_state=group.state_name,
-            group_epoch=group.epoch,
-            assignment_epoch=group.target_epoch,
-            topology=_topology(group),
-            members=[_member(group, member) for member in group.members.values()],
-            assignor_name=ASSIGNOR,
-        )
-
-    def _check_visible(self, context: RequestContext, group: StreamsGroup) -> None:
-        """Raises TOPIC_AUTHORIZATION_FAILED if the client may not see one of the topics."""
-        if group.topology is None:
-            return
-        sinks = {topic for part in group.topology.parts.values() for topic in part.repartition_sink_topics}
-        if self._hidden_topics(context, group.topology.topics | sinks):
-            message = "The described group uses topics that the client is not authorized to describe."
-            raise KafkaError(errors.TOPIC_AUTHORIZATION_FAILED, message)
+    def details(self, group: StreamsGroup) -> tuple[dict[str, Any], set[str]]:
+        topics: set[str] = set()
+        if group.topology is not None:
+            topics = {topic for part in group.topology.parts.values() for topic in part.repartition_sink_topics}
+            topics |= group.topology.topics
+        members = [_member(group, member) for member in group.members.values()]
+        return {"assignor_name": ASSIGNOR, "members": members, "topology": _topology(group)}, topics
 
 
 def _topology(group: StreamsGroup) -> _Topology | None:

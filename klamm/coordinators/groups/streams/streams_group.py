@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from klamm.coordinators.groups.committing_group import CommittingGroup
 from klamm.coordinators.groups.epoch_group import NO_TARGET
-from klamm.coordinators.groups.group import CommitTopic, Groups
+from klamm.coordinators.groups.group import CommitTopic
 from klamm.coordinators.groups.streams.configured_topology import ConfiguredTopology
 from klamm.coordinators.groups.streams.streams_member import NO_EPOCHS, StreamsMember
 from klamm.coordinators.groups.streams.streams_records import (
@@ -20,9 +20,7 @@ from klamm.coordinators.groups.streams.streams_records import (
 from klamm.coordinators.groups.streams.tasks import NO_TASKS, Task, TaskHolders, Tasks, task_set
 from klamm.coordinators.groups.streams.topology import Topology
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
-from klamm.kproto import errors
 from klamm.kproto import streams_group_records as s
-from klamm.kproto.errors import KafkaError
 
 NOT_READY: Final = "NotReady"
 
@@ -178,14 +176,3 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
 def _hold(holders: TaskHolders, member: StreamsMember) -> None:
     holders.add(member.assigned, member.process_id)
     holders.add(member.revoking, member.process_id)
-
-
-def streams_group(groups: Groups, group_id: str, message: str = "Group {} not found.") -> StreamsGroup:
-    """The group. Raises GROUP_ID_NOT_FOUND, with `message` if there is none of any type."""
-    group = groups.get(group_id)
-    if isinstance(group, StreamsGroup):
-        return group
-    raise KafkaError(
-        errors.GROUP_ID_NOT_FOUND,
-        message.format(group_id) if group is None else f"Group {group_id} is not a streams group.",
-    )

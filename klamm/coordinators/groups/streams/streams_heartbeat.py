@@ -11,6 +11,7 @@ from functools import partial
 from typing import NamedTuple
 
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
+from klamm.coordinators.groups.epoch_group import Sessions
 from klamm.coordinators.groups.group import Groups
 from klamm.coordinators.groups.group_events import GroupEvents
 from klamm.coordinators.groups.group_settings import StreamsSettings, StreamsValues, TimesByGroup
@@ -18,7 +19,7 @@ from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.groups.member_checks import (
     JOINS,
     LEAVES,
-    LEAVES_FOR_A_WHILE,
+    STATIC_LEAVE,
     check_epoch,
     check_released,
     check_static,
@@ -27,9 +28,8 @@ from klamm.coordinators.groups.streams import streams_records as records
 from klamm.coordinators.groups.streams.configured_topology import ConfiguredTopology, configure
 from klamm.coordinators.groups.streams.endpoints import endpoint_rows
 from klamm.coordinators.groups.streams.streams_checks import check_size, check_tasks, owned_tasks
-from klamm.coordinators.groups.streams.streams_group import StreamsGroup, TaskOffsets, streams_group
+from klamm.coordinators.groups.streams.streams_group import StreamsGroup, TaskOffsets
 from klamm.coordinators.groups.streams.streams_member import StreamsMember
-from klamm.coordinators.groups.streams.streams_removal import StreamsRemoval
 from klamm.coordinators.groups.streams.streams_response import (
     StreamsResult,
     heartbeat_error,
@@ -75,7 +75,7 @@ class StreamsHeartbeat:
         self._groups, self._topics, self._settings, self._times = groups, topics, settings, times
         self._clock = clock
         self._events = events
-        self._removal = StreamsRemoval(groups, events)
+        self._sessions = Sessions(StreamsGroup, groups, events, self._remove)
         self._delayed: set[str] = set()
         """New groups whose first members wait for others."""
 
@@ -84,7 +84,7 @@ class StreamsHeartbeat:
     ) -> Decision[StreamsResult, Entry]:
         changes = Changes()
         try:
-            if request.member_epoch in (LEAVES, LEAVES_FOR_A_WHILE):
+            if request.member_epoch in (LEAVES, STATIC_LEAVE):
                 return changes.decide(self._leave(changes, request))
             return changes.decide(self._beat(changes, context, request))
         except KafkaError as error:
@@ -94,13 +94,13 @@ class StreamsHeartbeat:
         """The group is loaded: its members have one session timeout to send a heartbeat."""
         timeout_ms = self._times.of(self._topics.image, group.group_id, "streams").session_timeout_ms
         for member in group.members.values():
-            self._removal.set_session(changes, group.group_id, member.member_id, timeout_ms)
-            self._removal.set_rebalance_deadline(changes, group.group_id, member)
+            self._sessions.set_session(changes, group.group_id, member.member_id, timeout_ms)
+            self._sessions.set_rebalance_deadline(changes, group.group_id, member)
 
     # Leaving
 
     def _leave(self, changes: Changes, request: StreamsGroupHeartbeatRequest) -> StreamsResult:
-        group = streams_group(self._groups, request.group_id)
+        group = StreamsGroup.named(self._groups, request.group_id)
         if request.shutdown_application:
             group.request_shutdown(request.member_id)
         if request.instance_id is None:
@@ -108,17 +108,27 @@ class StreamsHeartbeat:
         else:
             known = group.static_member(request.instance_id)
             member = check_static(known, request.member_id, request.instance_id)
-            if request.member_epoch == LEAVES_FOR_A_WHILE:
+            if request.member_epoch == STATIC_LEAVE:
                 # The next member with this instance id gets the tasks, if it joins within the session.
                 away = member._replace(
-                    epoch=LEAVES_FOR_A_WHILE, revoking=NO_TASKS, epochs=dict.fromkeys(member.assigned.active, 0)
+                    epoch=STATIC_LEAVE, revoking=NO_TASKS, epochs=dict.fromkeys(member.assigned.active, 0)
                 )
                 changes.records.append(records.current_record(group.group_id, away))
                 return left(request)
         log.info("member %s has left group %s", member.member_id, group.group_id)
         self._events.add(group.group_id, "leave", "", member_id=member.member_id, client_id=member.client_id)
-        self._removal.remove(changes, group, member)
+        self._remove(changes, group, member)
         return left(request)
+
+    def _remove(self, changes: Changes, group: StreamsGroup, member: StreamsMember) -> None:
+        """Delete a member. The others get its tasks with the next heartbeat."""
+        group_id, epoch = group.group_id, group.epoch + 1
+        changes.records += records.member_tombstones(group_id, member.member_id)
+        changes.records.append(records.group_record(group_id, epoch, group.facts))
+        if len(group.members) == 1:
+            # The next member need not wait for the assignment interval.
+            changes.records.append(records.target_epoch_record(group_id, epoch, 0))
+        self._sessions.cancel(changes, group_id, member.member_id, "rebalance")
 
     # Joining and staying
 
@@ -148,7 +158,7 @@ class StreamsHeartbeat:
         elif epoch > group.target_epoch:
             delay = "assignment interval"
         moved = self._reconcile(changes, group, updated, target, owned)
-        self._removal.set_session(changes, group_id, updated.member_id, times.session_timeout_ms)
+        self._sessions.set_session(changes, group_id, updated.member_id, times.session_timeout_ms)
         if request.shutdown_application:
             group.request_shutdown(updated.member_id)
         status = statuses(group, moved, application.configured, delay, values.required_tags)
@@ -175,7 +185,7 @@ class StreamsHeartbeat:
             if isinstance(group, ClassicGroup) and group.is_empty:
                 changes.records += group.tombstones()
                 return StreamsGroup(request.group_id)
-        return streams_group(self._groups, request.group_id, "Streams group {} not found.")
+        return StreamsGroup.named(self._groups, request.group_id, "Streams group {} not found.")
 
     def _member(
         self, changes: Changes, group: StreamsGroup, request: StreamsGroupHeartbeatRequest, owned: Tasks | None
@@ -265,7 +275,7 @@ class StreamsHeartbeat:
         moved = reconciled(member, target, owned, group.holders)
         if moved != member:
             changes.records.append(records.current_record(group.group_id, moved))
-            self._removal.set_rebalance_deadline(changes, group.group_id, moved)
+            self._sessions.set_rebalance_deadline(changes, group.group_id, moved)
         return moved
 
 

@@ -46,5 +46,9 @@ class StreamsMember(NamedTuple):
     epochs: Mapping[Task, int] = NO_EPOCHS
     """The epochs in which it got the active tasks of both."""
 
+    @property
+    def must_revoke(self) -> bool:
+        return self.state == MemberState.UNREVOKED
+
     def is_reconciled_to(self, epoch: int) -> bool:
         return self.state == MemberState.STABLE and self.epoch == epoch
