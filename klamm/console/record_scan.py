@@ -15,7 +15,8 @@ from klamm.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP
 from klamm.client.reading import RecordPace, fetch_marked, open_batch
 from klamm.console.errors import ConsoleError
 from klamm.console.record_filter import Candidate
-from klamm.console.shown import Mark, UnknownSchemaError, marked, row_of
+from klamm.console.schemas import UnknownSchemaError
+from klamm.console.shown import Mark, marked, row_of
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster

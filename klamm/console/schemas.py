@@ -10,7 +10,6 @@ from urllib.parse import quote
 from klamm.console.avro_data import read_avro, write_avro
 from klamm.console.errors import ConsoleError
 from klamm.console.protobuf_data import ProtobufCodec
-from klamm.console.shown import UnknownSchemaError, compact
 from klamm.http.message import Request
 from klamm.registry.avro.kind import AvroText
 from klamm.registry.parsed import InvalidSchemaError, ParsedSchema, Referenced
@@ -29,6 +28,18 @@ _CACHED_MAX: Final = 500
 _LARGE_BYTES: Final = 16384
 """Larger values are decoded on a thread."""
 _TEXTS_MAX: Final = 4
+
+
+class UnknownSchemaError(Exception):
+    """`schemas.prepare` must load the schema first, or decode `data`."""
+
+    def __init__(self, schema_id: int, data: bytes | None = None) -> None:
+        super().__init__(schema_id)
+        self.schema_id, self.data = schema_id, data
+
+
+def compact(value: Any) -> str:
+    return json.dumps(value, ensure_ascii=False, separators=(", ", ": "))
 
 
 class SchemaCodec(NamedTuple):

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import json
 import re
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from klamm.console.schemas import Schemas, UnknownSchemaError, compact
 from klamm.kproto.record_decoders import decoder_of_topic, record_decoder
 from klamm.kproto.records import Record
 
@@ -13,7 +13,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from klamm.client.reading import Fetched
-    from klamm.console.schemas import Schemas
     from klamm.kproto.records import Batch
     from klamm.runtime.steps import Work
 
@@ -37,18 +36,6 @@ class Shown(NamedTuple):
 
 
 NULL: Final = Shown("null", "")
-
-
-class UnknownSchemaError(Exception):
-    """`schemas.prepare` must load the schema first, or decode `data`."""
-
-    def __init__(self, schema_id: int, data: bytes | None = None) -> None:
-        super().__init__(schema_id)
-        self.schema_id, self.data = schema_id, data
-
-
-def compact(value: Any) -> str:
-    return json.dumps(value, ensure_ascii=False, separators=(", ", ": "))
 
 
 def schema_id_of(data: bytes | None) -> int | None:

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from klamm.client.offsets import LATEST
 from klamm.client.reading import RecordPace, fetch_marked, open_batch
 from klamm.console.record_filter import Candidate
-from klamm.console.shown import UnknownSchemaError, marked, row_of
+from klamm.console.schemas import UnknownSchemaError
+from klamm.console.shown import marked, row_of
 from klamm.console.topics import is_internal
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError

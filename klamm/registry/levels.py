@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from klamm.registry.parsed import InvalidSchemaError, ParsedSchema, SchemaParser
+from klamm.registry.parsed import InvalidSchemaError, ParsedSchema
+from klamm.registry.schema_parser import SchemaParser
 
 if TYPE_CHECKING:
     from klamm.registry.stored_schema import Json, SchemaContent, StoredSchema

@@ -11,10 +11,11 @@ from klamm.registry.avro.tags import with_tags
 from klamm.registry.call import Call
 from klamm.registry.errors import INVALID_SCHEMA, RegistryError, invalid_schema, schema_not_found, version_not_found
 from klamm.registry.json_text import compact_json
-from klamm.registry.parsed import InvalidSchemaError, SchemaParser, is_descriptor
+from klamm.registry.parsed import InvalidSchemaError, is_descriptor
 from klamm.registry.records import RegistryRecord
 from klamm.registry.registration import Registration
 from klamm.registry.request_body import read_config, read_draft
+from klamm.registry.schema_parser import SchemaParser
 from klamm.registry.state import RegistryState
 from klamm.registry.stored_schema import KINDS, Json, StoredSchema
 from klamm.registry.subjects import DEFAULT_CONTEXT

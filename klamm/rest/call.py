@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final, NoReturn
+from typing import TYPE_CHECKING, Final, NoReturn
 
 from klamm.client.configs import TOPIC, Setting, describe_configs
 from klamm.client.producing import NewRecord, Producer, Results
 from klamm.registry.json_text import read_json
 from klamm.registry.records import TOPIC as SCHEMAS
 from klamm.rest.errors import RestError, topic_not_found
+from klamm.rest.values import Json, as_object
 from klamm.server.cluster_client import context_of
 from klamm.server.http_services import http_listener
 from klamm.server.security.permissions import Operation
@@ -22,8 +23,6 @@ if TYPE_CHECKING:
     from klamm.rest.schema_values import SchemaValues
     from klamm.runtime.steps import Work
     from klamm.server.cluster_client import ClusterClient
-
-Json = dict[str, Any]
 
 _CREATION_ATTEMPTS: Final = 3
 
@@ -131,27 +130,3 @@ class Call:
 
 def _refuse(constant: str) -> NoReturn:
     raise ValueError(f"{constant} is not valid JSON")
-
-
-def as_object(tree: Any, name: str) -> Json:
-    """Raises RestError."""
-    if not isinstance(tree, dict):
-        raise RestError(422, f"{name} must be a JSON object")
-    return tree
-
-
-def check_fields(tree: Json, known: frozenset[str]) -> None:
-    """Refuse misspelt fields, which would be ignored otherwise. Raises RestError."""
-    for name in tree:
-        if name not in known:
-            raise RestError(422, f"Unrecognized field: {name}; expected {', '.join(sorted(known))}")
-
-
-def optional(tree: Json, name: str, kind: type, text: str) -> Any:
-    """A field of the type `kind`, or None. A number can be a text. Raises RestError."""
-    value = tree.get(name)
-    if kind is int and isinstance(value, str) and value.strip().removeprefix("-").isdecimal() and len(value) < 20:
-        return int(value)
-    if value is None or (isinstance(value, kind) and not (kind is int and isinstance(value, bool))):
-        return value
-    raise RestError(422, f"{name} must be {text}")

@@ -9,7 +9,6 @@ from urllib.parse import quote
 from klamm.console.schemas import PREFIX_BYTES, Schemas
 from klamm.http.message import Request
 from klamm.registry.json_text import compact_json
-from klamm.rest.call import Json, optional
 from klamm.rest.errors import (
     CONVERSION_FAILED,
     INVALID_SCHEMA,
@@ -18,7 +17,7 @@ from klamm.rest.errors import (
     VALUE_SCHEMA_MISSING,
     RestError,
 )
-from klamm.rest.values import Encoder
+from klamm.rest.values import Encoder, Json, optional
 from klamm.runtime.steps import waited
 
 if TYPE_CHECKING:

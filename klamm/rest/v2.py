@@ -8,9 +8,9 @@ from klamm.client.offsets import EARLIEST, LATEST, list_offsets
 from klamm.client.producing import Appended, NewRecord
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.rest.call import Call, Json, as_object, check_fields, optional
+from klamm.rest.call import Call
 from klamm.rest.errors import RestError, from_kafka, partition_not_found, topic_not_found
-from klamm.rest.values import ENCODERS, Encoder, encoded
+from klamm.rest.values import ENCODERS, Encoder, Json, as_object, check_fields, encoded, optional
 from klamm.runtime.steps import in_parts
 
 if TYPE_CHECKING:

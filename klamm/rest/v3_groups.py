@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from klamm.client.groups import CLASSIC, CONSUMER, Group, Member, describe_group, group_lag, list_groups
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.rest.call import Call, Json
+from klamm.rest.call import Call
 from klamm.rest.errors import RestError
 from klamm.rest.v3_resources import Links
+from klamm.rest.values import Json
 from klamm.runtime.steps import in_parts
 
 if TYPE_CHECKING:

@@ -9,11 +9,11 @@ from klamm.client.producing import Appended, NewRecord
 from klamm.http.message import Response
 from klamm.kproto.errors import KafkaError
 from klamm.registry.json_text import compact_json
-from klamm.rest.call import Call, Json, as_object, check_fields, optional
+from klamm.rest.call import Call
 from klamm.rest.errors import RestError, from_kafka, partition_not_found
 from klamm.rest.schema_values import KINDS
 from klamm.rest.v3_resources import Links
-from klamm.rest.values import ENCODERS, encoded, from_base64
+from klamm.rest.values import ENCODERS, Json, as_object, check_fields, encoded, from_base64, optional
 from klamm.runtime.steps import in_parts
 
 if TYPE_CHECKING:

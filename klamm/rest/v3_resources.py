@@ -6,8 +6,9 @@ from collections.abc import Iterable
 from typing import Any
 from urllib.parse import quote
 
-from klamm.rest.call import Call, Json
+from klamm.rest.call import Call
 from klamm.rest.errors import RestError
+from klamm.rest.values import Json
 
 
 class Links:

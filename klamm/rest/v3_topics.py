@@ -8,9 +8,10 @@ from klamm.client import configs as settings
 from klamm.client import topics as operations
 from klamm.client.configs import SOURCES, TOPIC_SOURCE, Setting
 from klamm.http.message import Response
-from klamm.rest.call import Call, Json, as_object, optional
+from klamm.rest.call import Call
 from klamm.rest.errors import BAD_REQUEST, RestError, partition_not_found
 from klamm.rest.v3_resources import Links
+from klamm.rest.values import Json, as_object, optional
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
 if TYPE_CHECKING:

@@ -1,4 +1,4 @@
-"""Keys and values in requests as bytes, for the formats without a schema."""
+"""The fields of requests, and their keys and values as bytes for the formats without a schema."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from typing import Any, Final
 
 from klamm.registry.json_text import compact_json
 from klamm.rest.errors import RestError
+
+Json = dict[str, Any]
 
 
 def from_json(value: Any) -> bytes:
@@ -44,3 +46,27 @@ ENCODERS: Final[dict[str, Encoder]] = {"JSON": from_json, "BINARY": from_base64,
 def encoded(encoder: Encoder | None, value: Any) -> bytes | None:
     """JSON's null is a record without a key or value, which needs no encoder."""
     return None if value is None or encoder is None else encoder(value)
+
+
+def as_object(tree: Any, name: str) -> Json:
+    """Raises RestError."""
+    if not isinstance(tree, dict):
+        raise RestError(422, f"{name} must be a JSON object")
+    return tree
+
+
+def check_fields(tree: Json, known: frozenset[str]) -> None:
+    """Refuse misspelt fields, which would be ignored otherwise. Raises RestError."""
+    for name in tree:
+        if name not in known:
+            raise RestError(422, f"Unrecognized field: {name}; expected {', '.join(sorted(known))}")
+
+
+def optional(tree: Json, name: str, kind: type, text: str) -> Any:
+    """A field of the type `kind`, or None. A number can be a text. Raises RestError."""
+    value = tree.get(name)
+    if kind is int and isinstance(value, str) and value.strip().removeprefix("-").isdecimal() and len(value) < 20:
+        return int(value)
+    if value is None or (isinstance(value, kind) and not (kind is int and isinstance(value, bool))):
+        return value
+    raise RestError(422, f"{name} must be {text}")

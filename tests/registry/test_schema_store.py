@@ -13,7 +13,7 @@ from klamm.http.message import Request, Response
 from klamm.kproto import errors
 from klamm.kproto.records import Record, build_batch
 from klamm.registry.api import RegistryApi
-from klamm.registry.parsed import SchemaParser
+from klamm.registry.schema_parser import SchemaParser
 from klamm.registry.schema_store import COMMIT_MS, WAIT_MS, SchemaStore
 from klamm.registry.state import RegistryState
 from klamm.registry.stored_schema import SchemaContent

@@ -7,9 +7,8 @@ from functools import cached_property
 from typing import Any
 
 from klamm.registry.json_schema.comparison import Comparison
-from klamm.registry.json_schema.documents import Documents
 from klamm.registry.json_schema.keywords import message
-from klamm.registry.json_schema.node import Node, load
+from klamm.registry.json_schema.node import Documents, Node, load
 from klamm.registry.json_schema.validation import check
 from klamm.registry.json_text import read_json, write_json
 from klamm.registry.parsed import InvalidSchemaError, ParsedSchema, Referenced

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final
 
-from klamm.registry.json_schema.documents import Documents
+from klamm.registry.json_schema.node import Documents
 from klamm.registry.parsed import InvalidSchemaError
 
 _TYPES: Final = frozenset({"array", "boolean", "integer", "null", "number", "object", "string"})

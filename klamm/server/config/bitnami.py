@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Mapping
 from typing import Final
 
 from klamm.metadata.scram_keys import MECHANISMS as SCRAM
-from klamm.server.config.environment import JAAS_FILE, LISTENER_CLIENT_AUTH, file_content
-from klamm.server.config.image_variables import CLIENT_AUTH, CLIENT_AUTH_LEVELS, ImageSettings
+from klamm.server.config.environment import JAAS_FILE, LISTENER_CLIENT_AUTH, file_content, is_for_bitnami
+from klamm.server.config.image_variables import CLIENT_AUTH, CLIENT_AUTH_LEVELS, ImageSettings, add_stores
 from klamm.server.config.listeners import CONTROLLER_NAMES, PROTECTED
 from klamm.server.config.values import ConfigError
 
@@ -44,7 +45,19 @@ _KEY_STORE: Final = ("ssl.keystore.location", "ssl.keystore.key")
 _TRUSTED: Final = ("ssl.truststore.location", "ssl.truststore.certificates")
 
 
-def add_bitnami(image: ImageSettings) -> None:
+def image_settings(environ: Mapping[str, str], given: Mapping[str, str]) -> ImageSettings:
+    """What the variables of all images for stores and users add to the settings `given`.
+
+    Reads the files that they name. Raises ConfigError.
+    """
+    image = ImageSettings(environ, given)
+    add_stores(image)
+    if is_for_bitnami(environ):
+        _add_bitnami(image)
+    return image
+
+
+def _add_bitnami(image: ImageSettings) -> None:
     """Raises ConfigError, without passwords."""
     protocols = set(image.listeners.values())
     if image.variable("ALLOW_PLAINTEXT_LISTENER").lower() in ("no", "false", "0") and not protocols & PROTECTED:

@@ -295,9 +295,11 @@ class _Loading:
 
     def add_image_variables(self, environ: Mapping[str, str]) -> Mapping[tuple[str, str], str]:
         """Add the stores and login modules that the images' variables stand for. Returns their SCRAM users."""
-        image = environment.image_settings(environ, self._texts())
-        if image is None:
+        if not environment.has_image_variables(environ):
             return {}
+        from klamm.server.config.bitnami import image_settings
+
+        image = image_settings(environ, self._texts())
         for variable, name, text in image.added:
             if name not in self.settings or self.settings[name].origin.layer != OVERRIDE:
                 self.add(name, text, Origin(ENVIRONMENT, variable))

@@ -10,14 +10,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from klamm.server.config.definitions import broker_key, listener_base_name
 from klamm.server.config.properties import PropertiesError, decode, unescape_value
 from klamm.server.config.values import ConfigError
-
-if TYPE_CHECKING:
-    from klamm.server.config.image_variables import ImageSettings
 
 PREFIX: Final = "KAFKA_"
 BITNAMI_PREFIX: Final = "KAFKA_CFG_"
@@ -143,22 +140,9 @@ def is_for_bitnami(environ: Mapping[str, str]) -> bool:
     return any(name.startswith(BITNAMI_PREFIX) or re.fullmatch(_BITNAMI, name) for name in names)
 
 
-def image_settings(environ: Mapping[str, str], given: Mapping[str, str]) -> ImageSettings | None:
-    """What the images' variables for stores and users add to the settings `given`. None without such variables.
-
-    Reads the files that they name. Raises ConfigError.
-    """
-    is_bitnami = is_for_bitnami(environ)
-    if not is_bitnami and STORE_VARIABLES.keys().isdisjoint(environ):
-        return None
-    from klamm.server.config.bitnami import add_bitnami
-    from klamm.server.config.image_variables import ImageSettings, add_stores
-
-    image = ImageSettings(environ, given)
-    add_stores(image)
-    if is_bitnami:
-        add_bitnami(image)
-    return image
+def has_image_variables(environ: Mapping[str, str]) -> bool:
+    """Whether the images' variables for stores or users are set, which `bitnami.image_settings` turns into settings."""
+    return is_for_bitnami(environ) or not STORE_VARIABLES.keys().isdisjoint(environ)
 
 
 def with_file_contents(environ: Mapping[str, str]) -> dict[str, str]:
