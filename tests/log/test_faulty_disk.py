@@ -11,6 +11,7 @@ import pytest
 
 from klamm.log.disk.disk_faults import PowerCut
 from klamm.log.disk.faulty_disk import FaultyDisk
+from klamm.runtime.io_thread import InlineIo
 
 SEEDS = range(60)
 
@@ -315,3 +316,11 @@ def test_what_is_written_while_a_sync_runs_is_not_part_of_it() -> None:
         disk.power_cut()
         found.add(disk.read("/d/f"))
     assert {b"a" * 512, b"a" * 512 + b"b" * 512} <= found and all(data[:512] == b"a" * 512 for data in found)
+
+
+def test_no_job_survives_a_power_cut() -> None:
+    disk, ends = FaultyDisk(), list[object]()
+    disk.cut_power_after(0)
+    with pytest.raises(PowerCut):
+        InlineIo().submit(lambda: disk.write_atomic("/a", b"1"), ends.append)
+    assert ends == []

@@ -19,7 +19,7 @@ Operation: TypeAlias = Literal[
 _CHANGES: Final = frozenset(("create", "write", "truncate", "rename", "remove", "make_directory"))
 
 
-class PowerCut(Exception):
+class PowerCut(BaseException):
     """The machine stops at this operation (`cut_power_after`). Not an Exception, so that no handler survives it."""
 
 
