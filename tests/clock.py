@@ -1,7 +1,8 @@
-"""A clock that only tests move."""
+"""Clocks that only tests move."""
 
 from __future__ import annotations
 
+import asyncio
 import heapq
 from collections.abc import Callable
 
@@ -54,3 +55,10 @@ class FakeClock:
     def pending(self) -> int:
         """The number of pending calls."""
         return sum(not timer.is_cancelled for _, _, timer in self._timers)
+
+
+class ManualClock(FakeClock):
+    """For a running event loop: `call_soon` works while this time stands still."""
+
+    def call_soon(self, callback: Callable[[], None]) -> asyncio.Handle:  # type: ignore[override]
+        return asyncio.get_running_loop().call_soon(callback)

@@ -1,1 +1,4 @@
-"""Coordinators: replicated state on the partitions of internal topics."""
+"""Coordinators keep replicated state in the partitions of internal topics.
+
+Begin with `runtime/shard.py`. The clock of a shard is Kafka's time, not real time.
+"""

@@ -1,1 +1,4 @@
-"""The HTTP server for everything that klamm serves over HTTP. It is imported only if one of these is switched on."""
+"""One HTTP server carries all HTTP services of klamm. It is imported only if one of them is switched on.
+
+Begin with `message.py` and `server.py`.
+"""

@@ -12,6 +12,10 @@ LOCALHOST: Final = "localhost"
 """The registered host of a listener on all interfaces that has no advertised address."""
 
 
+TopicPartition = tuple[str, int]
+"""The name of a topic and the index of one of its partitions."""
+
+
 class ReachedAddress(NamedTuple):
     """The address at which a client has reached this node (`node_id`)."""
 

@@ -7,9 +7,15 @@ from level 17 (3.7-IV2) on.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
-from klamm.metadata.image.cluster import VersionRange
+
+class VersionRange(NamedTuple):
+    """The supported levels of a feature, including both ends."""
+
+    min_version: int
+    max_version: int
+
 
 METADATA_VERSION = "metadata.version"
 KRAFT_VERSION = "kraft.version"

@@ -16,8 +16,7 @@ from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsRe
 from klamm.kproto.messages.fetch_snapshot import FetchSnapshotRequest, FetchSnapshotResponse
 from klamm.kproto.messages.update_raft_voter import UpdateRaftVoterRequest
 from klamm.kproto.schema import Message, RecordBytes
-from klamm.metadata.features import KRAFT_VERSION
-from klamm.metadata.image.cluster import VersionRange
+from klamm.metadata.features import KRAFT_VERSION, VersionRange
 from klamm.metadata.raft import messages as m
 from klamm.metadata.raft import wire
 from klamm.metadata.raft.connections import Node

@@ -17,7 +17,7 @@ from klamm.kproto.messages.broker_heartbeat import BrokerHeartbeatRequest, Broke
 from klamm.kproto.messages.broker_registration import BrokerRegistrationRequest, BrokerRegistrationResponse
 from klamm.metadata import features
 from klamm.metadata.controller.topic_names import IGNORES_CASE
-from klamm.metadata.image.cluster import VersionRange
+from klamm.metadata.features import VersionRange
 
 if TYPE_CHECKING:
     from klamm.log.dirs.log_dirs import LogDirs

@@ -19,8 +19,8 @@ from klamm.metadata.storage_format import ACCEPT_LOSS, StorageError, partitions_
 from klamm.server.replication.directory_reports import ASSIGNMENTS_PER_REQUEST_MAX, send_assignments
 
 if TYPE_CHECKING:
+    from klamm.kproto.request import TopicPartition
     from klamm.log.dirs.survey import Survey
-    from klamm.log.disk.checkpoint import TopicPartition
     from klamm.metadata.image.partition import PartitionRegistration
     from klamm.server.broker import Broker
     from klamm.server.broker_lifecycle import BrokerLifecycle

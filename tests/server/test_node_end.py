@@ -19,7 +19,7 @@ from klamm.kproto.records import Record, build_batch
 from klamm.launch.ports import free_ports
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata import features
-from klamm.metadata.image.cluster import VersionRange
+from klamm.metadata.features import VersionRange
 from klamm.metadata.storage_format import StorageError
 from klamm.runtime import steps
 from klamm.runtime.clock import SystemClock, Timer

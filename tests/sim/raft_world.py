@@ -13,7 +13,7 @@ from typing import Any
 
 from klamm.kproto import errors, records
 from klamm.kproto.schema import Message
-from klamm.metadata.image.cluster import VersionRange
+from klamm.metadata.features import VersionRange
 from klamm.metadata.raft import messages as m
 from klamm.metadata.raft.core import Raft
 from klamm.metadata.raft.election_state import ElectionState

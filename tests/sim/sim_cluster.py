@@ -17,6 +17,7 @@ from klamm.log.disk.disk_faults import Operation
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
 from klamm.metadata.storage_format import StorageError
+from klamm.runtime.clock import Clock
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import IoThread
 from klamm.server.config.broker_config import BrokerConfig
@@ -74,6 +75,8 @@ class Machine:
         )
         self.disk.on_second_vote = lambda votes: cluster.fail(f"I9: {self.name} has voted {votes}")
         self.clock = SimClock(cluster.loop, skew_ms=draw.choice((0, 0, -70_000, 5_000)), speed=draw.uniform(0.99, 1.01))
+        self.kafka_clock: Clock | None = None
+        """None: `clock` is Kafka's time too, so the simulation moves both."""
         self.host = cluster.network.host(self.name)
         self._settings = settings
         self.configure({})
@@ -128,6 +131,7 @@ class Machine:
             self.config,
             disk=self.disk,
             clock=self.clock,
+            kafka_clock=self.kafka_clock,
             network=cluster.network.of(self.name),
             entropy=SeededEntropy(cluster.seed * 1009 + self.node_id * 101 + self.lives),
             new_io=self._new_io,

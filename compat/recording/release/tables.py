@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from compat.recording.release.facts import steps
 from compat.recording.release.source import Source, assign, value_of, values_of
-from klamm.metadata.image.cluster import VersionRange
+from klamm.metadata.features import VersionRange
 
 Rows = Sequence[Mapping[str, Any]]
 _LISTENERS: Final = ("broker", "controller")

@@ -1,1 +1,4 @@
-"""The part that all coordinators share. It knows no group, transaction or other kind of state."""
+"""All coordinators load, run and commit their shards here. This package knows no kind of state.
+
+Begin with `shard.py`, the interface, and `coordinator_runtime.py`.
+"""

@@ -1,4 +1,7 @@
-"""The share coordinator (KIP-932). A broker imports it when it leads a partition of `__share_group_state`."""
+"""The share coordinator (KIP-932) is imported when a broker leads a partition of `__share_group_state`.
+
+Begin with `share_shard.py`.
+"""
 
 from typing import Final
 

@@ -1,4 +1,7 @@
-"""The transaction coordinator. A broker imports it when it leads a partition of `__transaction_state`."""
+"""The transaction coordinator is imported when a broker leads a partition of `__transaction_state`.
+
+Begin with `transitions.py`, which has the rules.
+"""
 
 from typing import Final
 

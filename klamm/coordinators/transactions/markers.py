@@ -11,9 +11,10 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Final, NamedTuple, Protocol
 
-from klamm.coordinators.transactions.transaction import State, TopicPartition, Transaction
+from klamm.coordinators.transactions.transaction import State, Transaction
 from klamm.kproto import errors
 from klamm.kproto.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
+from klamm.kproto.request import TopicPartition
 from klamm.kproto.schema import Message
 from klamm.runtime.clock import Clock
 from klamm.runtime.reply import Reply

@@ -15,12 +15,7 @@ from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
 from klamm.coordinators.runtime.shard import ShardSettings
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.coordinators.transactions.markers import RETRY_MS, Ending, MarkerChannel, TransactionMarkers
-from klamm.coordinators.transactions.transaction import (
-    TRANSACTION_RECORD_TYPES,
-    InitializedProducer,
-    ProducerEpoch,
-    TopicPartition,
-)
+from klamm.coordinators.transactions.transaction import TRANSACTION_RECORD_TYPES, InitializedProducer, ProducerEpoch
 from klamm.coordinators.transactions.transaction_listing import (
     DescribedTransaction,
     ListedTransaction,
@@ -34,6 +29,7 @@ from klamm.coordinators.transactions.transaction_shard import NO_TIMEOUT_MS, Sha
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.list_transactions import ListTransactionsRequest, ListTransactionsResponse
+from klamm.kproto.request import TopicPartition
 from klamm.metadata.features import TRANSACTION_VERSION
 from klamm.runtime.clock import Timer
 from klamm.runtime.reply import Reply, mapped

@@ -11,17 +11,11 @@ from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, End
 from klamm.coordinators.runtime.uncommitted import Uncommitted
 from klamm.coordinators.transactions import transitions
 from klamm.coordinators.transactions.markers import Ending, TransactionMarkers
-from klamm.coordinators.transactions.transaction import (
-    ProducerEpoch,
-    State,
-    TopicPartition,
-    Transaction,
-    record_of,
-    transaction_of,
-)
+from klamm.coordinators.transactions.transaction import ProducerEpoch, State, Transaction, record_of, transaction_of
 from klamm.coordinators.transactions.transaction_settings import TransactionSettings
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.request import TopicPartition
 from klamm.kproto.transaction_records import TransactionLogKey
 from klamm.log.machine import Decision
 from klamm.runtime.steps import in_parts

@@ -14,11 +14,11 @@ from klamm.coordinators.transactions.transaction import (
     NO_PARTITIONS,
     ProducerEpoch,
     State,
-    TopicPartition,
     Transaction,
 )
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.request import TopicPartition
 
 _EPOCH_MAX: Final = 32767
 """Never that of a client, so that each can be fenced."""

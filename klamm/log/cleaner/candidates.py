@@ -12,9 +12,9 @@ from klamm.log.disk import checkpoint
 from klamm.log.log_config import INT64_MAX
 
 if TYPE_CHECKING:
+    from klamm.kproto.request import TopicPartition
     from klamm.log.cleaner.metrics import CleanerMetrics
     from klamm.log.dirs.log_dirs import LogDirs
-    from klamm.log.disk.checkpoint import TopicPartition
     from klamm.log.disk.log_dir import LogDir
     from klamm.log.partition.partition_log import PartitionLog
 

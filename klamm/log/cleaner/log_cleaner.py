@@ -28,10 +28,10 @@ from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.steps import Lane
 
 if TYPE_CHECKING:
+    from klamm.kproto.request import TopicPartition
     from klamm.log.cleaner.child import ChildPass, CleanerChild
     from klamm.log.cleaner.plan import CleaningPlan
     from klamm.log.dirs.log_dirs import LogDirs
-    from klamm.log.disk.checkpoint import TopicPartition
     from klamm.log.disk.log_dir import LogDir
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.log.segment.segment import LogSegment

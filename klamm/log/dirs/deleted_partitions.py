@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
-    from klamm.log.disk.checkpoint import TopicPartition
+    from klamm.kproto.request import TopicPartition
     from klamm.log.disk.log_dir import LogDir
     from klamm.log.partition.partition_log import PartitionLog
 

@@ -32,7 +32,7 @@ from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Lane, do_at_once
 
 if TYPE_CHECKING:
-    from klamm.log.disk.checkpoint import TopicPartition
+    from klamm.kproto.request import TopicPartition
     from klamm.log.disk.disk import Disk
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.runtime.entropy import Entropy

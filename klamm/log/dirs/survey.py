@@ -24,7 +24,7 @@ from klamm.log.disk.log_dir import LogDir, LogDirError
 from klamm.log.segment.segment_file import LOG_SUFFIX, file_stem
 
 if TYPE_CHECKING:
-    from klamm.log.disk.checkpoint import TopicPartition
+    from klamm.kproto.request import TopicPartition
     from klamm.log.disk.disk import Disk
 
 _logger = logging.getLogger(__name__)

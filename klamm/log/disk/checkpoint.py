@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
+
+from klamm.kproto.request import TopicPartition
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
@@ -20,7 +22,6 @@ CLEANER_OFFSET: Final = "cleaner-offset-checkpoint"
 METADATA_TOPIC: Final = "__cluster_metadata"
 """Its one partition is in the checkpoints too."""
 
-TopicPartition: TypeAlias = tuple[str, int]
 
 _LINE_END: Final = re.compile(r"\r\n|\r|\n")
 _SPACES: Final = re.compile(r"[ \t\f\v]+")

@@ -15,13 +15,13 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.request import TopicPartition
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import LockedError
 from klamm.runtime.reply import Reply
 from klamm.system.descriptors import is_short
 
 if TYPE_CHECKING:
-    from klamm.log.disk.checkpoint import TopicPartition
     from klamm.log.disk.disk import Disk, Lock
     from klamm.runtime.clock import Clock, Timer
     from klamm.runtime.entropy import Entropy
@@ -160,7 +160,7 @@ class LogDir:
 
     # -- checkpoints --
 
-    def read_checkpoint(self, name: str) -> dict[checkpoint.TopicPartition, int]:
+    def read_checkpoint(self, name: str) -> dict[TopicPartition, int]:
         """Offsets by partition; none if the file cannot be read, as in Kafka."""
         path = f"{self.path}/{name}"
         try:

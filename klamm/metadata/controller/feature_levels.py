@@ -18,8 +18,7 @@ from klamm.log.machine import Decision
 from klamm.metadata import features
 from klamm.metadata.controller.hash_order import in_hash_order
 from klamm.metadata.controller.leadership import MIN_INSYNC_REPLICAS
-from klamm.metadata.features import ELR_VERSION, KRAFT_VERSION, METADATA_VERSION
-from klamm.metadata.image.cluster import VersionRange
+from klamm.metadata.features import ELR_VERSION, KRAFT_VERSION, METADATA_VERSION, VersionRange
 from klamm.metadata.image.image import BROKER_RESOURCE, MetadataImage
 from klamm.runtime.steps import Work, in_parts
 

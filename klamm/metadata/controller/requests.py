@@ -30,7 +30,8 @@ def _register_broker(controller: Controller, request: Any) -> Decision[Any, Mess
 def _register_controller(controller: Controller, request: Any) -> Decision[Any, Message]:
     from klamm.kproto.messages.controller_registration import ControllerRegistrationResponse
     from klamm.metadata.controller.broker_registration import check_counts
-    from klamm.metadata.image.cluster import ControllerRegistration, Endpoint, VersionRange
+    from klamm.metadata.features import VersionRange
+    from klamm.metadata.image.cluster import ControllerRegistration, Endpoint
 
     check_counts(request.listeners, request.features)
     registration = ControllerRegistration(

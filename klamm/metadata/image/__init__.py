@@ -1,1 +1,4 @@
-"""Immutable images of the metadata, and the deltas between them."""
+"""Readers of the metadata get immutable images, and the deltas between them.
+
+Begin with `image.py`.
+"""

@@ -12,6 +12,7 @@ from klamm.kproto.metadata_records import (
     RegisterControllerRecord,
 )
 from klamm.kproto.uuids import LOST_DIR, MIGRATING_DIR, UNASSIGNED_DIR
+from klamm.metadata.features import VersionRange
 
 
 class Endpoint(NamedTuple):
@@ -21,13 +22,6 @@ class Endpoint(NamedTuple):
     host: str
     port: int
     security_protocol: int = 0
-
-
-class VersionRange(NamedTuple):
-    """The supported levels of a feature, including both ends."""
-
-    min_version: int
-    max_version: int
 
 
 class BrokerRegistration(NamedTuple):

@@ -46,7 +46,7 @@ class TopicsImage(NamedTuple):
 EMPTY_TOPICS = TopicsImage({}, {})
 
 
-class TopicPartition(NamedTuple):
+class TopicIdPartition(NamedTuple):
     """A partition of a topic with a certain id."""
 
     name: str
@@ -57,9 +57,9 @@ class TopicPartition(NamedTuple):
 class LocalChanges(NamedTuple):
     """The changes that affect the replicas of one broker."""
 
-    deleted: list[TopicPartition]
-    leaders: dict[TopicPartition, PartitionRegistration]
-    followers: dict[TopicPartition, PartitionRegistration]
+    deleted: list[TopicIdPartition]
+    leaders: dict[TopicIdPartition, PartitionRegistration]
+    followers: dict[TopicIdPartition, PartitionRegistration]
 
 
 class TopicDelta:
@@ -145,10 +145,10 @@ class TopicsDelta:
         for topic in self.deleted_topics.values():
             for partition_id, partition in topic.partitions.items():
                 if broker_id in partition.replicas:
-                    changes.deleted.append(TopicPartition(topic.name, topic.topic_id, partition_id))
+                    changes.deleted.append(TopicIdPartition(topic.name, topic.topic_id, partition_id))
         for delta in self.changed_topics.values():
             for partition_id, partition in delta.partition_changes.items():
-                where = TopicPartition(delta.name, delta.topic_id, partition_id)
+                where = TopicIdPartition(delta.name, delta.topic_id, partition_id)
                 if partition.leader == broker_id:
                     changes.leaders[where] = partition
                 elif broker_id in partition.replicas:

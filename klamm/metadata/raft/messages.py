@@ -10,7 +10,7 @@ from typing import NamedTuple, TypeAlias
 
 from klamm.kproto import errors
 from klamm.kproto.schema import Message
-from klamm.metadata.image.cluster import VersionRange
+from klamm.metadata.features import VersionRange
 from klamm.metadata.raft.log_index import OffsetAndEpoch
 from klamm.metadata.raft.voters import ReplicaKey, Voter, VoterEndpoint
 

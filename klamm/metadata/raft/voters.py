@@ -7,8 +7,7 @@ from typing import Any, NamedTuple, cast
 
 from klamm.kproto.control_records import VotersRecord
 from klamm.kproto.uuids import ZERO, uuid_text
-from klamm.metadata.features import KRAFT_VERSION, SUPPORTED
-from klamm.metadata.image.cluster import VersionRange
+from klamm.metadata.features import KRAFT_VERSION, SUPPORTED, VersionRange
 
 
 class VoterEndpoint(NamedTuple):

@@ -20,7 +20,7 @@ from klamm.kproto.messages import update_raft_voter as update
 from klamm.kproto.schema import Message, RecordBytes
 from klamm.kproto.uuids import METADATA_TOPIC_ID, ZERO
 from klamm.metadata.controller.topic_names import CLUSTER_METADATA
-from klamm.metadata.image.cluster import VersionRange
+from klamm.metadata.features import VersionRange
 from klamm.metadata.raft import messages as m
 from klamm.metadata.raft.history import quorum_records
 from klamm.metadata.raft.log_index import OffsetAndEpoch

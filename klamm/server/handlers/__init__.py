@@ -1,1 +1,4 @@
-"""One handler module per API; each docstring lists the changes of its versions."""
+"""Each API has one handler module, whose docstring lists the changes of its versions.
+
+Begin with `network/api_table.py`, which says how each one is called.
+"""

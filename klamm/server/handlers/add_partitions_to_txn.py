@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from klamm.coordinators.transactions.transaction import EPOCH_BUMP_SINCE, ProducerEpoch, TopicPartition
+from klamm.coordinators.transactions.transaction import EPOCH_BUMP_SINCE, ProducerEpoch
 from klamm.kproto import errors
 from klamm.kproto.messages.add_partitions_to_txn import (
     AddPartitionsToTxnPartitionResult,
@@ -18,7 +18,7 @@ from klamm.kproto.messages.add_partitions_to_txn import (
     AddPartitionsToTxnTopic,
     AddPartitionsToTxnTopicResult,
 )
-from klamm.kproto.request import RequestContext
+from klamm.kproto.request import RequestContext, TopicPartition
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker

@@ -19,7 +19,7 @@ from klamm.server.security.topic_access import denied_topics
 from klamm.server.shares.acknowledgements import Acknowledged, acknowledge
 from klamm.server.shares.share_checks import checked_member, name_leaders
 from klamm.server.shares.share_partition import Fetched
-from klamm.server.shares.share_sessions import ENDS, OPENS, ConnectionKey, ShareSession, TopicPartition
+from klamm.server.shares.share_sessions import ENDS, OPENS, ConnectionKey, PartitionId, ShareSession
 from klamm.server.shares.waiting_share_fetch import Results, WaitingShareFetch
 
 Topic = ShareFetchResponse.ShareFetchableTopicResponse
@@ -70,7 +70,7 @@ def handle(
     return shares.release_after(response, session) if epoch == ENDS else response
 
 
-def _remove_refused(broker: Broker, context: RequestContext, session: ShareSession) -> dict[TopicPartition, KafkaError]:
+def _remove_refused(broker: Broker, context: RequestContext, session: ShareSession) -> dict[PartitionId, KafkaError]:
     """The partitions that the client may not read any more: earlier requests of the session have named them."""
     if authorizer_of(broker) is None:
         return {}
@@ -100,10 +100,10 @@ def _response(
     context: RequestContext,
     session: ShareSession,
     fetched: Results,
-    acknowledged: Mapping[TopicPartition, Acknowledged],
-    new: Iterable[TopicPartition],
+    acknowledged: Mapping[PartitionId, Acknowledged],
+    new: Iterable[PartitionId],
 ) -> ShareFetchResponse:
-    rows: dict[TopicPartition, Data] = {}
+    rows: dict[PartitionId, Data] = {}
     for key in dict.fromkeys((*fetched, *acknowledged, *new)):
         rows[key] = _row(key[1], fetched.get(key), acknowledged.get(key, _NONE))
     topics: dict[bytes, Topic] = {}
@@ -123,7 +123,7 @@ def _response(
     )
 
 
-def _new(session: ShareSession) -> list[TopicPartition]:
+def _new(session: ShareSession) -> list[PartitionId]:
     """The partitions that no response of the session has contained."""
     new = [key for key, is_new in session.partitions.items() if is_new]
     session.partitions.update(dict.fromkeys(new, False))

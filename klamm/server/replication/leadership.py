@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.metadata.image.image import MetadataImage
     from klamm.metadata.image.partition import PartitionRegistration
-    from klamm.metadata.image.topics import TopicPartition
+    from klamm.metadata.image.topics import TopicIdPartition
     from klamm.server.config.settings import Settings
     from klamm.server.replication.replication_context import ReplicationContext
 
@@ -31,7 +31,7 @@ class Leadership:
         self._min_insync_replicas.clear()
 
     def new_partition(
-        self, image: MetadataImage, tp: TopicPartition, registration: PartitionRegistration, log: PartitionLog
+        self, image: MetadataImage, tp: TopicIdPartition, registration: PartitionRegistration, log: PartitionLog
     ) -> Partition:
         """A partition that this broker starts to lead."""
         replication = self._new_replication(registration, log) if len(registration.replicas) > 1 else None

@@ -16,6 +16,7 @@ from klamm.log.dirs import future_log
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from klamm.kproto.request import TopicPartition
     from klamm.log.dirs.log_dirs import LogDirs
     from klamm.log.disk.log_dir import LogDir
     from klamm.log.partition.partition_log import PartitionLog
@@ -31,8 +32,6 @@ _BUSY_CHECKS_MAX: Final = 25
 """After so many checks with writes in progress, the move blocks until they are complete, and ends."""
 _NAME_BYTES_MAX: Final = 255
 _SUFFIX_BYTES: Final = len(".-future") + 32
-
-Key = tuple[str, int]
 
 
 class Move(NamedTuple):
@@ -59,11 +58,11 @@ class LogDirMoves:
         self._quota = quota
         self._assign = assign
         self._replaced = replaced
-        self._moves: dict[Key, Move] = {}
-        self._assigned: set[Key] = set()
-        self._confirmed: dict[Key, int] = {}
+        self._moves: dict[TopicPartition, Move] = {}
+        self._assigned: set[TopicPartition] = set()
+        self._confirmed: dict[TopicPartition, int] = {}
         """Moves whose target is in the metadata, with the number of checks that found pending writes."""
-        self._requested: dict[Key, bytes] = {}
+        self._requested: dict[TopicPartition, bytes] = {}
         """Directory ids for replicas that do not exist yet."""
         self._timer: Timer | None = None
 
@@ -96,7 +95,7 @@ class LogDirMoves:
             return errors.NONE
         return self._begin(key, topic_id, current, target)
 
-    def _begin(self, key: Key, topic_id: bytes, current: PartitionLog, target: LogDir) -> int:
+    def _begin(self, key: TopicPartition, topic_id: bytes, current: PartitionLog, target: LogDir) -> int:
         try:
             future = future_log.create(self._log_dirs, current, target)
         except KafkaError as error:
@@ -182,7 +181,7 @@ class LogDirMoves:
                 self.forget(*key)
         self._continue(delay_ms)
 
-    def _move_some(self, key: Key, known: Move, current: PartitionLog) -> bool:
+    def _move_some(self, key: TopicPartition, known: Move, current: PartitionLog) -> bool:
         """Copy a chunk, or take the next step of the move. Returns whether there is more to copy."""
         future = known.future
         if future.has_pending_writes:
@@ -205,7 +204,7 @@ class LogDirMoves:
                 self._end(key, known, current)
         return False
 
-    def _end(self, key: Key, known: Move, current: PartitionLog) -> None:
+    def _end(self, key: TopicPartition, known: Move, current: PartitionLog) -> None:
         if current.has_pending_writes:
             self._quota.record(future_log.catch_up(current, known.future, _CHUNK_BYTES))
         replaced = future_log.take_place(self._log_dirs, current, known.future)

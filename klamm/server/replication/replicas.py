@@ -15,7 +15,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.uuids import LOST_DIR, uuid_text
 from klamm.log.disk.log_dir import TooManyOpenFiles
 from klamm.metadata.image.image import TOPIC_RESOURCE
-from klamm.metadata.image.topics import TopicPartition
+from klamm.metadata.image.topics import TopicIdPartition
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Lane
 from klamm.server.replication.followed_partition import FollowedPartition
@@ -57,9 +57,9 @@ class Replicas(ReplicaIndex):
         self._lane = Lane(log_dirs.runtime.steps)
         self._applied_offset = -1
         self._listeners: list[Callable[[Partition, bool], None]] = []
-        self._unopened: set[TopicPartition] = set()
+        self._unopened: set[TopicIdPartition] = set()
         """Partitions that could not be opened because of the limit of open files."""
-        self._refilling: set[TopicPartition] = set()
+        self._refilling: set[TopicIdPartition] = set()
         """Lost replicas with a new log. The metadata keeps them as lost until they are in sync again."""
         self._retry_timer: Timer | None = None
         self.report_directory: Callable[[bytes, int, bytes], None] = lambda _topic_id, _index, _directory_id: None
@@ -113,7 +113,7 @@ class Replicas(ReplicaIndex):
         for topic in image.topics.by_id.values():
             for index, registration in topic.partitions.items():
                 if self._node_id in registration.replicas:
-                    yield from self._update(image, TopicPartition(topic.name, topic.topic_id, index), registration)
+                    yield from self._update(image, TopicIdPartition(topic.name, topic.topic_id, index), registration)
         self.moves.resume()
         self._applied_offset = image.offset
 
@@ -139,7 +139,7 @@ class Replicas(ReplicaIndex):
         self._lane.do(self._apply(delta, image))
 
     def _update(
-        self, image: MetadataImage, tp: TopicPartition, registration: PartitionRegistration
+        self, image: MetadataImage, tp: TopicIdPartition, registration: PartitionRegistration
     ) -> Iterator[Reply[None] | None]:
         """Lead or follow a partition, according to its registration."""
         key = tp.topic_id, tp.partition_id
@@ -218,7 +218,7 @@ class Replicas(ReplicaIndex):
 
     # -- leading and following --
 
-    def _lead(self, image: MetadataImage, tp: TopicPartition, registration: PartitionRegistration) -> None:
+    def _lead(self, image: MetadataImage, tp: TopicIdPartition, registration: PartitionRegistration) -> None:
         """Become the leader, or stay it with a new registration."""
         topic, topic_id, index = tp
         partition = self._led_by_id.get((topic_id, index))
@@ -236,7 +236,7 @@ class Replicas(ReplicaIndex):
         if followed is not None:
             followed.wake()
 
-    def _follow(self, image: MetadataImage, tp: TopicPartition, registration: PartitionRegistration) -> None:
+    def _follow(self, image: MetadataImage, tp: TopicIdPartition, registration: PartitionRegistration) -> None:
         """Stop leading if this broker was the leader, and fetch from the new leader if there is one."""
         topic, topic_id, index = tp
         partition = self._led_by_id.pop((topic_id, index), None)
@@ -259,7 +259,7 @@ class Replicas(ReplicaIndex):
         else:
             self._context.unfollow(topic_id, index)
 
-    def _stop_following(self, tp: TopicPartition) -> FollowedPartition | None:
+    def _stop_following(self, tp: TopicIdPartition) -> FollowedPartition | None:
         followed = self._followed_by_id.pop((tp.topic_id, tp.partition_id), None)
         if followed is not None:
             self._followed_by_name.pop((tp.name, tp.partition_id), None)
@@ -277,7 +277,7 @@ class Replicas(ReplicaIndex):
     # -- logs --
 
     def _open(
-        self, image: MetadataImage, tp: TopicPartition, registration: PartitionRegistration
+        self, image: MetadataImage, tp: TopicIdPartition, registration: PartitionRegistration
     ) -> PartitionLog | None:
         """Open or create the log of a partition. On an error the partition is offline, and the result is None."""
         key = tp.name, tp.partition_id
@@ -318,7 +318,7 @@ class Replicas(ReplicaIndex):
             if image is not None and registration is not None and self._node_id in registration.replicas:
                 yield from self._update(image, tp, registration)
 
-    def _delete_stale(self, tp: TopicPartition) -> None:
+    def _delete_stale(self, tp: TopicIdPartition) -> None:
         """Delete the replica of an earlier topic with the same name."""
         key = tp.name, tp.partition_id
         stale = self._led_by_name.get(key) or self._followed_by_name.get(key)
@@ -329,9 +329,9 @@ class Replicas(ReplicaIndex):
         if self._offline.get((topic, index)) == topic_id:
             del self._offline[topic, index]
         partition = self._led_by_id.pop((topic_id, index), None)
-        followed = self._stop_following(TopicPartition(topic, topic_id, index))
+        followed = self._stop_following(TopicIdPartition(topic, topic_id, index))
         self.moves.forget(topic, index)
-        self._refilling.discard(TopicPartition(topic, topic_id, index))
+        self._refilling.discard(TopicIdPartition(topic, topic_id, index))
         if partition is not None:
             self._led_by_name.pop((topic, index), None)
             self._notify(partition, False)
@@ -351,7 +351,7 @@ class Replicas(ReplicaIndex):
 
     # -- log directories --
 
-    def _check_directory(self, tp: TopicPartition, registration: PartitionRegistration) -> None:
+    def _check_directory(self, tp: TopicIdPartition, registration: PartitionRegistration) -> None:
         """Report the actual directory of the replica if the metadata has another one."""
         if self._refilling and tp in self._refilling:
             if self._node_id not in (*registration.isr, *registration.elr):
@@ -395,7 +395,7 @@ class Replicas(ReplicaIndex):
                 self._resign(partition, errors.KAFKA_STORAGE_ERROR)
             followed = self._followed_by_name.get(key)
             if followed is not None:
-                self._stop_following(TopicPartition(followed.topic, followed.topic_id, followed.index))
+                self._stop_following(TopicIdPartition(followed.topic, followed.topic_id, followed.index))
                 followed.wake()
 
     def close(self) -> None:

@@ -1,1 +1,4 @@
-"""Share groups (KIP-932) on the leaders of partitions: sessions, acquired records, and their acknowledgement."""
+"""The leader of a partition gives its records to the members of share groups (KIP-932).
+
+Begin with `share_partition.py`; `delivery.py` has the states of the records.
+"""

@@ -12,7 +12,7 @@ from klamm.kproto.errors import KafkaError, Unexplained
 from klamm.runtime.reply import Reply
 from klamm.server.shares.delivery import GAP, REJECT, RENEW, Acknowledgement
 from klamm.server.shares.share_partitions import SharePartitions
-from klamm.server.shares.share_sessions import Member, TopicPartition
+from klamm.server.shares.share_sessions import Member, PartitionId
 
 
 class Acknowledged:
@@ -26,9 +26,9 @@ class Acknowledged:
 
 def acknowledge(
     shares: SharePartitions, member: Member, request: Any
-) -> dict[TopicPartition, Acknowledged | Reply[Acknowledged]]:
+) -> dict[PartitionId, Acknowledged | Reply[Acknowledged]]:
     """Apply the acknowledgements of a request. Partitions without any have no result."""
-    results: dict[TopicPartition, Acknowledged | Reply[Acknowledged]] = {}
+    results: dict[PartitionId, Acknowledged | Reply[Acknowledged]] = {}
     for topic in request.topics:
         for partition in topic.partitions:
             if partition.acknowledgement_batches:

@@ -15,7 +15,7 @@ OPENS: Final = 0
 ENDS: Final = -1
 _EPOCH_MAX: Final = 0x7FFFFFFF
 
-TopicPartition = tuple[bytes, int]
+PartitionId = tuple[bytes, int]
 """Topic id and partition."""
 
 
@@ -45,13 +45,13 @@ class ShareSession:
         """Otherwise nothing may be acquired: no one would release it."""
         self.wake: Callable[[], None] | None = None
         """Lets a waiting fetch look again."""
-        self.partitions: dict[TopicPartition, bool] = {}
+        self.partitions: dict[PartitionId, bool] = {}
         """Whether the next response has to contain a partition even if nothing of it is acquired.
 
         Fetches read them in this order.
         """
 
-    def served(self, key: TopicPartition) -> None:
+    def served(self, key: PartitionId) -> None:
         """The member has got records of a partition: all others come first now."""
         if key in self.partitions:
             self.partitions[key] = self.partitions.pop(key)

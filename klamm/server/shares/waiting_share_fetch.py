@@ -11,7 +11,7 @@ from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.server.shares.share_partition import Fetched, Portion, SharePartition
-from klamm.server.shares.share_sessions import ShareSession, TopicPartition
+from klamm.server.shares.share_sessions import PartitionId, ShareSession
 
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock, Timer
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-Results = Mapping[TopicPartition, Fetched | KafkaError]
+Results = Mapping[PartitionId, Fetched | KafkaError]
 """Partitions without records have none."""
 
 
@@ -43,7 +43,7 @@ class WaitingShareFetch:
         is_strict, max_bytes = request.share_acquire_mode == 1, min(request.max_bytes, max_bytes)
         self._portion = Portion(request.max_records, request.batch_size, is_strict, max_bytes, min_one=True)
         self._watched: dict[SharePartition, None] = {}
-        self._failed: dict[TopicPartition, KafkaError] = {}
+        self._failed: dict[PartitionId, KafkaError] = {}
         """They are not tried again, however long the fetch waits for others."""
         self._timer: Timer | None = None
         self._is_busy = False
@@ -67,7 +67,7 @@ class WaitingShareFetch:
         self._is_busy = True
         readable, size = self._readable(self._min_bytes)
         is_loading = any(not partition.is_loaded for partition in self._watched if partition.failure is None)
-        fetched: dict[TopicPartition, Fetched] = {}
+        fetched: dict[PartitionId, Fetched] = {}
         is_done = is_last or size >= self._min_bytes or (bool(self._failed) and not is_loading)
         if is_done:
             fetched = self._acquire(readable)
@@ -78,9 +78,9 @@ class WaitingShareFetch:
             self._finish({**self._failed, **fetched})
         return is_done
 
-    def _readable(self, min_bytes: float) -> tuple[dict[TopicPartition, SharePartition], float]:
+    def _readable(self, min_bytes: float) -> tuple[dict[PartitionId, SharePartition], float]:
         """The partitions with something to acquire, and their bytes, which are counted up to `min_bytes`."""
-        readable: dict[TopicPartition, SharePartition] = {}
+        readable: dict[PartitionId, SharePartition] = {}
         total = 0.0
         for key in self._keys:
             if key in self._failed:
@@ -97,8 +97,8 @@ class WaitingShareFetch:
                 self._fail(key, error)
         return readable, total
 
-    def _acquire(self, readable: Mapping[TopicPartition, SharePartition]) -> dict[TopicPartition, Fetched]:
-        found: dict[TopicPartition, Fetched] = {}
+    def _acquire(self, readable: Mapping[PartitionId, SharePartition]) -> dict[PartitionId, Fetched]:
+        found: dict[PartitionId, Fetched] = {}
         portion = self._portion
         for key, partition in readable.items():
             if portion.max_records <= 0 or (found and portion.max_bytes <= 0):
@@ -118,7 +118,7 @@ class WaitingShareFetch:
                 )
         return found
 
-    def _fail(self, key: TopicPartition, error: Exception) -> None:
+    def _fail(self, key: PartitionId, error: Exception) -> None:
         """The other partitions are still read."""
         if not isinstance(error, KafkaError):
             log.error("share group %s cannot read partition %d", self._member.group_id, key[1], exc_info=error)

@@ -12,8 +12,8 @@ from klamm.kproto import metadata_records as m
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.update_features import UpdateFeaturesRequest
 from klamm.metadata.controller.feature_levels import SAFE_DOWNGRADE, UNSAFE_DOWNGRADE, UPGRADE, FeatureControl
-from klamm.metadata.features import BOOTSTRAP, ELR_VERSION, SUPPORTED, default_levels
-from klamm.metadata.image.cluster import ControllerRegistration, VersionRange
+from klamm.metadata.features import BOOTSTRAP, ELR_VERSION, SUPPORTED, VersionRange, default_levels
+from klamm.metadata.image.cluster import ControllerRegistration
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.steps import do_at_once
 

@@ -8,7 +8,7 @@ import pytest
 
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
-from klamm.metadata.image.cluster import VersionRange
+from klamm.metadata.features import VersionRange
 from klamm.metadata.raft.events import AppendControl, Became, Commit, RaftSettings, Resign, Synced
 from klamm.metadata.raft.messages import (
     AddRaftVoterRequest,

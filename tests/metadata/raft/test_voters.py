@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from klamm.kproto.control_records import VotersRecord
-from klamm.metadata.image.cluster import VersionRange
+from klamm.metadata.features import VersionRange
 from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
 
 ONE = Voter(1, b"a" * 16, (VoterEndpoint("C", "h", 1),), VersionRange(0, 1))

@@ -17,6 +17,7 @@ from klamm.kproto.records import Record, build_batch
 from klamm.kproto.schema import Message
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.metadata.image.image import MetadataImage
+from klamm.runtime.clock import Clock
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
 from tests.sim import sim_admin
@@ -167,6 +168,7 @@ def run(
     own: Mapping[int, Mapping[str, str]] | None = None,
     *,
     is_started: bool = True,
+    kafka_clock: Clock | None = None,
 ) -> Any:
     """The result of `story`, which runs once all nodes serve (with `is_started` False: as soon as they begin to start).
 
@@ -177,6 +179,7 @@ def run(
 
     async def play() -> Any:
         for machine in world.cluster.machines.values():
+            machine.kafka_clock = kafka_clock
             machine.start()
         if is_started:
             await world.until(lambda: all(m.is_serving for m in world.cluster.machines.values()))

@@ -11,7 +11,7 @@ from klamm.log.tools.repair.actions import WRITE, Action, Actions
 from klamm.log.tools.repair.partition_repair import PartitionPlan, repair_partition
 
 if TYPE_CHECKING:
-    from klamm.log.disk.checkpoint import TopicPartition
+    from klamm.kproto.request import TopicPartition
     from klamm.log.disk.disk import Disk
     from klamm.log.tools.verify.directory_check import DirectoryChecked
     from klamm.log.tools.verify.partition_check import PartitionChecked

@@ -6,10 +6,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
+from klamm.kproto.request import TopicPartition
 from klamm.log.dirs import meta_properties
 from klamm.log.dirs.meta_properties import MetaProperties
 from klamm.log.disk import checkpoint
-from klamm.log.disk.checkpoint import TopicPartition
 from klamm.log.disk.log_dir import CLEAN_SHUTDOWN, LOCK
 from klamm.log.tools.dump.data_files import OFFSET_CHECKPOINTS, partition_name
 from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Finding, Report
