@@ -102,7 +102,7 @@ def test_state_ages_in_kafkas_time_and_nodes_live_in_real_time():
             starts = [world.log("t", node_id=node_id).log_start_offset for node_id in THREE]
             return await members(), await transaction(), starts
 
-        await world.create_topic("t", replicas=3, retention_ms="1000")
+        await world.create_topic("t", replicas=3, retention_ms="5000")
         await world.create_topic("other")
         await world.rest(100)
         assert await world.produce("t", b"a", b"b", later_ms=clock.time_ms() - nodes[0].clock.time_ms()) == errors.NONE
@@ -110,6 +110,8 @@ def test_state_ages_in_kafkas_time_and_nodes_live_in_real_time():
         before = cluster()
 
         await world.rest(15_000)  # longer than the session, the transaction and the retention
+        clock.advance(2000)  # shorter, but all checks run
+        await world.rest(1000)
         assert await state() == (1, "Ongoing", [0, 0, 0])
 
         clock.now_ms += HOUR_MS
