@@ -95,6 +95,8 @@ class TxnIndex:
     def collect(self, fetch_offset: int, upper_bound: int) -> tuple[list[AbortedTxn], bool]:
         """The aborted transactions that overlap [fetch_offset, upper_bound), and whether these are all."""
         overlapping: list[AbortedTxn] = []
+        if not self.entries:  # as in most segments
+            return overlapping, False
         for aborted in self.since(fetch_offset):
             if aborted.first_offset < upper_bound:
                 overlapping.append(aborted)
