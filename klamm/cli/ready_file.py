@@ -14,7 +14,6 @@ import sys
 from collections.abc import Mapping
 from typing import Any, Final
 
-from klamm.launch.own_files import has_other_data, is_ready_file
 from klamm.server.config.values import ConfigError
 
 log = logging.getLogger(__name__)
@@ -32,9 +31,11 @@ def prepare_ready_file(path: str | None) -> None:
         raise ConfigError("--ready-file", path, f"a file in an existing directory; {directory} does not exist")
     if os.path.isdir(target):
         raise ConfigError("--ready-file", path, "a file, not a directory")
-    if has_other_data(target, is_ready_file):
-        raise ConfigError("--ready-file", path, "a new file, or one written by klamm; this file has other data")
     if os.path.isfile(target) and os.path.getsize(target):  # an empty one stays: its creator waits until it has data
+        from klamm.launch.own_files import has_other_data, is_ready_file
+
+        if has_other_data(target, is_ready_file):
+            raise ConfigError("--ready-file", path, "a new file, or one written by klamm; this file has other data")
         os.remove(target)
 
 

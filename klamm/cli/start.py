@@ -11,7 +11,6 @@ import sys
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.kproto.release import KAFKA_RELEASE
 from klamm.launch.logs import configure
 from klamm.launch.node import NodeInProcess
 from klamm.launch.plan import ClusterPlan, plan_cluster
@@ -70,7 +69,7 @@ def add_config_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--release-version",
         metavar="RELEASE",
-        help=f"feature levels of a new cluster, as in Kafka 4.0 to {KAFKA_RELEASE} (default: {KAFKA_RELEASE})",
+        help="feature levels of a new cluster, as in this release of Kafka, from 4.0 on (default: the newest)",
     )
     parser.add_argument(
         "--feature",

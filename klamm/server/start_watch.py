@@ -37,7 +37,9 @@ class StartWatch:
 def no_leader(config: BrokerConfig, voter_ids: Sequence[int] = ()) -> str:
     """The reason while the quorum has no leader, with the command that may be missing."""
     servers = config.quorum_bootstrap_servers or tuple(config.quorum_voters.values())
-    text = f"no leader of the metadata quorum is known at {', '.join(f'{s.host}:{s.port}' for s in servers)}"
+    # Port 0 means this node, see profiles.py.
+    addresses = ", ".join(f"{server.host}:{server.port}" for server in servers if server.port)
+    text = "no leader of the metadata quorum is known" + (f" at {addresses}" if addresses else "")
     if len(voter_ids) > 1:
         text += f"; a majority of the controllers {', '.join(map(str, voter_ids))} must be running"
     elif "controller" in config.roles and not voter_ids and not config.quorum_voters:

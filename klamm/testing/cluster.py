@@ -241,7 +241,7 @@ class Cluster:
         services = {"registry": registry, "rest": rest, "metrics": metrics, "console": console, "http": http}
         ports: dict[str, Any] = {name: 0 if given is True else given for name, given in services.items()}
         self._spec = ClusterSpec(
-            brokers=brokers,
+            brokers=None if brokers == 1 and not controllers else brokers,
             controllers=controllers,
             profile=profile,
             settings=setting_texts(config or {}),
@@ -264,13 +264,15 @@ class Cluster:
 
     def _completed_spec(self) -> ClusterSpec:
         spec = self._spec
-        if spec.brokers != 1 or spec.controllers or (spec.data_dir and nodes_in(spec.data_dir)):
+        if spec.brokers is None and spec.data_dir and nodes_in(spec.data_dir):  # as of `klamm start --brokers 1`
+            spec = spec._replace(brokers=1)
+        if spec.brokers is not None:
             # Static voters can have other ports at each start, so copies of a directory can run side by side.
             return spec._replace(settings={**_QUICK, **spec.settings}, features={KRAFT_VERSION: 0, **spec.features})
         if self._as_processes and spec.data_dir and not spec.port and spec.secure is None:
             # Port 0 of the listener, as with `klamm start --port 0`, is the port of the last start if that is free.
             spec = spec._replace(settings={"listeners": f"PLAINTEXT://{DEFAULT_HOST}:0", **spec.settings})
-        return spec._replace(brokers=None)
+        return spec
 
     def _running(self) -> _Background:
         if self._background is None:
