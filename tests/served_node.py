@@ -75,10 +75,11 @@ class ServedNode:
 
 
 @asynccontextmanager
-async def started_node(spec: ClusterSpec, disk: Disk | None = None) -> AsyncIterator[NodeInProcess]:
-    """The single node of a spec, in memory and on a free port. `disk`: that of an earlier node."""
-    spec = spec._replace(memory=True, port=None if "listeners" in spec.settings else 0)
-    (plan,) = plan_cluster(spec, {name: text for name, text in os.environ.items() if name.startswith("KLAMM_")}).nodes
+async def started_node(spec: ClusterSpec, disk: Disk | None = None, **environ: str) -> AsyncIterator[NodeInProcess]:
+    """The single node of a spec, on a free port, in memory unless it has a `data_dir`. `disk`: an earlier node's."""
+    spec = spec._replace(memory=spec.data_dir is None, port=None if "listeners" in spec.settings else 0)
+    environ |= {name: text for name, text in os.environ.items() if name.startswith("KLAMM_")}
+    (plan,) = plan_cluster(spec, environ).nodes
     node = NodeInProcess(plan)
     node.disk = disk or node.disk
     await node.start()

@@ -8,24 +8,23 @@ from pathlib import Path
 import pytest
 from kafka import KafkaConsumer, KafkaProducer
 
-from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.launch.directories import is_in_use
 from klamm.testing import Cluster
-from klamm.testing.wire import WireClient
 from tests.cli.test_start_command import run_here, started
 
 
 class Load:
     """A producer with acks=all that sends in the background."""
 
-    def __init__(self, bootstrap: str) -> None:
-        self._producer = KafkaProducer(bootstrap_servers=bootstrap, acks="all", retries=1000, retry_backoff_ms=20)
+    def __init__(self, client: dict[str, str]) -> None:
+        self._producer = KafkaProducer(**client, acks="all", retries=1000, retry_backoff_ms=20)
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._send)
         self.refused: list[BaseException] = []
         self.count = 0
 
     def __enter__(self) -> Load:
+        self._producer.partitions_for("t")  # creates it
         self._thread.start()
         return self
 
@@ -42,15 +41,29 @@ class Load:
         self._producer.flush(60)
 
 
-@pytest.mark.parametrize(("brokers", "controllers"), [(3, 0), (2, 1)])
-def test_clients_do_not_notice(tmp_path: Path, brokers: int, controllers: int) -> None:
-    counts = ["--brokers", str(brokers), "--controllers", str(controllers)]
+PROTECTED = ["--secure", "scram,acl", "--override", "super.users=User:bob"]
+AS_BOB = {
+    "security_protocol": "SASL_PLAINTEXT",
+    "sasl_mechanism": "SCRAM-SHA-512",
+    "sasl_plain_username": "bob",
+    "sasl_plain_password": "bob-secret",
+}
+
+
+@pytest.mark.parametrize(("brokers", "controllers", "protection"), [(3, 0, []), (2, 1, PROTECTED)])
+def test_clients_do_not_notice(tmp_path: Path, brokers: int, controllers: int, protection: list[str]) -> None:
+    counts = [
+        "--brokers",
+        str(brokers),
+        "--controllers",
+        str(controllers),
+        "--override",
+        "num.partitions=3",
+        *protection,
+    ]
     with started(tmp_path, "--data-dir", "d", *counts) as (process, ready):
-        bootstrap = ready["bootstrap_servers"]
-        with WireClient(bootstrap.split(",")[0]) as client:
-            wanted = CreateTopicsRequest.CreatableTopic(name="t", num_partitions=3, replication_factor=brokers)
-            client.ask(CreateTopicsRequest(topics=[wanted], timeout_ms=10_000), 7, CreateTopicsResponse)
-        with Load(bootstrap) as load:
+        client = {"bootstrap_servers": ready["bootstrap_servers"], **(AS_BOB if protection else {})}
+        with Load(client) as load:
             done = run_here("cluster", "restart", "--data-dir", str(tmp_path / "d"))
         assert done.returncode == 0, done.stderr
         *restarted, last = done.stdout.splitlines()
@@ -58,7 +71,7 @@ def test_clients_do_not_notice(tmp_path: Path, brokers: int, controllers: int) -
         assert sorted(line.split(",")[0] for line in restarted) == sorted(f"restarting node {n}" for n in nodes)
         assert last == f"restarted all {len(nodes)} nodes"
         assert load.refused == []
-        consumer = KafkaConsumer("t", bootstrap_servers=bootstrap, auto_offset_reset="earliest")
+        consumer = KafkaConsumer("t", **client, auto_offset_reset="earliest", fetch_max_wait_ms=10)
         assert {int(next(consumer).value) for _ in range(load.count)} == set(range(load.count))
         consumer.close()
         process.terminate()

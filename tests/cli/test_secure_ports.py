@@ -14,7 +14,7 @@ from compat.harness.waiting import wait_until
 from klamm.client.wire_client import WireClient
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
-from tests.cli.test_start_command import run_here, started
+from tests.cli.test_start_command import started
 from tests.web import fetch
 
 pytestmark = pytest.mark.skipif(not os.path.exists("/proc/net/tcp"), reason="finds the ports in Linux's /proc")
@@ -68,6 +68,7 @@ def token_url(folder):
 def test_every_port(tmp_path, kinds, brokers):
     folder, more = tmp_path / "klamm-secure", ["--brokers", str(brokers)] * (brokers > 1)
     with started(tmp_path, "--secure", kinds, "--memory", "--http", "0", *more) as (process, ready):
+        assert f"bootstrap.servers={ready['bootstrap_servers']}\n" in (folder / "client.properties").read_text()
         pids = {process.pid, *(node["pid"] for node in ready["nodes"])}
         for_clients = {port_of(address) for address in ready["bootstrap_servers"].split(",")}
         services = ready["rest"].split(",")
@@ -113,9 +114,3 @@ def test_every_port(tmp_path, kinds, brokers):
         process.terminate()
         log = process.communicate()[1]
     assert [port for port in (*for_nodes, *for_clients, *map(port_of, services)) if f":{port}" not in log] == []
-
-
-def test_a_protected_cluster_restarts_node_by_node(tmp_path):
-    overrides = ["--override", "super.users=User:bob"]
-    with started(tmp_path, "--secure", "scram,acl", "--brokers", "1", "--controllers", "1", *overrides):
-        assert run_here("cluster", "restart", "--data-dir", str(tmp_path / "klamm-data")).returncode == 0

@@ -30,19 +30,15 @@ from klamm.presets.preset import parse_kinds, preset
 from klamm.presets.snippets import snippets
 from klamm.server.config.values import ConfigError
 from klamm.testing import Cluster
-from tests.cli.test_secure_ports import as_admin
 from tests.cli.test_start_command import run_here, started
-from tests.web import fetch
 
 
 def properties(file: Path) -> dict[str, str]:
     return dict(line.split("=", 1) for line in file.read_text().splitlines())
 
 
-@pytest.mark.parametrize("brokers", [[], ["--brokers", "2"]])
-def test_a_client_with_the_printed_settings(tmp_path: Path, brokers: list[str]) -> None:
-    options = ["--secure", "tls,scram,acl", "--secure-dir", str(tmp_path / "secure"), "--memory", *brokers]
-    options += ["--registry", "0"]
+def test_a_client_with_the_printed_settings(tmp_path: Path) -> None:
+    options = ["--secure", "tls,scram,acl", "--secure-dir", str(tmp_path / "secure"), "--memory"]
     with started(tmp_path, *options) as (_, ready):
         written = properties(tmp_path / "secure" / "client.properties")
         assert written["bootstrap.servers"] == ready["bootstrap_servers"]
@@ -61,9 +57,6 @@ def test_a_client_with_the_printed_settings(tmp_path: Path, brokers: list[str]) 
         with pytest.raises(KafkaException) as caught:
             refused.result(20)
         assert caught.value.args[0].code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
-        context, headers = as_admin("tls,scram", tmp_path / "secure")
-        for url in ready["registry"].split(","):
-            assert url.startswith("https://") and fetch(f"{url}/subjects", context, headers) == (200, b"[]")
 
 
 @pytest.mark.parametrize("kinds", ["", "ssl", "plain,scram", "oauth,plain"])

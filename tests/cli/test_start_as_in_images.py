@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import shutil
 from pathlib import Path
 
@@ -16,8 +17,10 @@ from klamm.kproto.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsResponse,
 )
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
+from klamm.launch.spec import ClusterSpec
 from klamm.presets.certificates import certificates
 from tests.cli.test_start_command import started
+from tests.served_node import started_node
 
 USERS = {
     "KAFKA_CFG_LISTENERS": "SASL_PLAINTEXT://127.0.0.1:0",
@@ -35,9 +38,8 @@ def is_served(address: str, mechanism: str, user: str, password: str) -> bool:
     return True
 
 
-@pytest.mark.parametrize("storage", ["--memory", "--data-dir=data"])
-def test_users(tmp_path: Path, storage: str) -> None:
-    with started(tmp_path, storage, **USERS) as (process, ready):
+def test_users(tmp_path: Path) -> None:
+    with started(tmp_path, **USERS) as (process, ready):
         for mechanism in ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"):
             assert is_served(ready["bootstrap_servers"], mechanism, "two", "second-word")
         assert not is_served(ready["bootstrap_servers"], "PLAIN", "two", "first-word")
@@ -47,18 +49,30 @@ def test_users(tmp_path: Path, storage: str) -> None:
     assert not [path for path in tmp_path.rglob("*") if path.is_file() and b"-word" in path.read_bytes()]
 
 
-def test_a_restart_keeps_a_deleted_user_deleted(tmp_path: Path) -> None:
-    deletion = AlterUserScramCredentialsRequest.ScramCredentialDeletion(name="one", mechanism=1)
-    request = AlterUserScramCredentialsRequest(deletions=[deletion], upsertions=[])
-    with started(tmp_path, **USERS) as (_, ready), WireClient(ready["bootstrap_servers"]) as client:
-        client.authenticate(SaslLogin("SCRAM-SHA-256", "one", "first-word"))
-        assert client.ask(request, 0, AlterUserScramCredentialsResponse).results[0].error_code == 0
-    with started(tmp_path, **USERS) as (_, ready):
-        assert not is_served(ready["bootstrap_servers"], "SCRAM-SHA-256", "one", "first-word")
-        assert is_served(ready["bootstrap_servers"], "SCRAM-SHA-256", "two", "second-word")
+async def test_users_in_memory() -> None:
+    async with started_node(ClusterSpec(), **USERS) as node:
+        for mechanism in ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"):
+            assert await asyncio.to_thread(is_served, node.serving.address, mechanism, "two", "second-word")
+            assert not await asyncio.to_thread(is_served, node.serving.address, mechanism, "two", "first-word")
 
 
-def test_certificates_in_pem(tmp_path: Path) -> None:
+async def test_a_restart_keeps_a_deleted_user_deleted(tmp_path: Path) -> None:
+    def delete(address: str) -> None:
+        deletion = AlterUserScramCredentialsRequest.ScramCredentialDeletion(name="one", mechanism=1)
+        request = AlterUserScramCredentialsRequest(deletions=[deletion], upsertions=[])
+        with WireClient(address) as client:
+            client.authenticate(SaslLogin("SCRAM-SHA-256", "one", "first-word"))
+            assert client.ask(request, 0, AlterUserScramCredentialsResponse).results[0].error_code == 0
+
+    async with started_node(ClusterSpec(data_dir=str(tmp_path)), **USERS) as node:
+        await asyncio.to_thread(delete, node.serving.address)
+        await node.kill()
+        await node.start()
+        assert not await asyncio.to_thread(is_served, node.serving.address, "SCRAM-SHA-256", "one", "first-word")
+        assert await asyncio.to_thread(is_served, node.serving.address, "SCRAM-SHA-256", "two", "second-word")
+
+
+async def test_certificates_in_pem(tmp_path: Path) -> None:
     files, certs = certificates(tmp_path / "made", "localhost", "client"), tmp_path / "certs"
     certs.mkdir()
     key, mark, chain = files.server.read_text().partition("-----BEGIN CERTIFICATE")
@@ -77,10 +91,10 @@ def test_certificates_in_pem(tmp_path: Path) -> None:
         with WireClient(address, tls=access_from(settings).tls) as client:
             return len(client.ask(MetadataRequest(topics=[]), 12, MetadataResponse).brokers)
 
-    with started(tmp_path, "--memory", KAFKA_MOUNTED_CONF_DIR=str(tmp_path), **variables) as (_, ready):
-        assert brokers(ready["bootstrap_servers"], trusting | own) == 1
+    async with started_node(ClusterSpec(), KAFKA_MOUNTED_CONF_DIR=str(tmp_path), **variables) as node:
+        assert await asyncio.to_thread(brokers, node.serving.address, trusting | own) == 1
         with pytest.raises(OSError):
-            brokers(ready["bootstrap_servers"], trusting)
+            await asyncio.to_thread(brokers, node.serving.address, trusting)
 
 
 def test_users_of_a_cluster(tmp_path):

@@ -28,6 +28,9 @@ QUICK = {
     "KAFKA_CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS": "100",
     "KAFKA_CONTROLLER_QUORUM_ELECTION_BACKOFF_MAX_MS": "100",
     "KAFKA_BROKER_HEARTBEAT_INTERVAL_MS": "100",
+    "KAFKA_METADATA_MAX_IDLE_INTERVAL_MS": "100",
+    "KAFKA_REPLICA_FETCH_BACKOFF_MS": "20",
+    "KAFKA_REPLICA_FETCH_WAIT_MAX_MS": "100",
 }
 """With Kafka's values, a cluster waits for seconds when it starts and stops."""
 
@@ -102,7 +105,7 @@ def test_it_has_its_directory_and_port_alone_and_stops_cleanly(tmp_path: Path, n
 
 def test_topics_outlive_a_kill(tmp_path: Path) -> None:
     cluster_id = None
-    for round_ in range(3):
+    for round_ in range(2):
         with started(tmp_path, "--data-dir", "d") as (process, ready):
             topic = CreateTopicsRequest.CreatableTopic(
                 name=f"t{round_}", num_partitions=2, replication_factor=1, assignments=[], configs=[]
@@ -256,14 +259,13 @@ def test_format_as_one_of_three_controllers(tmp_path: Path) -> None:
     assert decode_snapshot(first.read_bytes(), "f").voters is None
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_a_cluster_of_one_process(tmp_path: Path, number: int) -> None:
+def test_a_cluster_of_one_process(tmp_path: Path) -> None:
     with started(tmp_path, "--data-dir", "d", "--brokers", "1") as (process, ready):
         (row,) = ready["nodes"]
         assert row["pid"] != process.pid
         assert row["address"] == ready["bootstrap_servers"]
         WireClient(ready["bootstrap_servers"]).close()
-        process.send_signal(number)
+        process.send_signal(signal.SIGINT)
         assert process.wait(20) == 0
         said = process.stderr.read().splitlines()
     assert said

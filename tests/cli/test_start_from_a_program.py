@@ -1,11 +1,10 @@
-"""What programs rely on that start klamm: one line on the standard output, an end with the program, and a kept port."""
+"""What programs rely on that start klamm: one line on the standard output, and an end with the program."""
 
 from __future__ import annotations
 
 import json
 import os
 import signal
-import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -34,17 +33,13 @@ class Started:
     out: str = ""
     err: str = ""
 
-    @property
-    def port(self) -> int:
-        return int(self.ready["bootstrap_servers"].rpartition(":")[2])
-
 
 @contextmanager
-def started(*arguments: str, command: list[str] = START) -> Iterator[Started]:
+def started(*arguments: str) -> Iterator[Started]:
     """Closes the standard input of the process at the end."""
     pipe = subprocess.PIPE
     with subprocess.Popen(
-        [*command, *arguments], stdin=pipe, stdout=pipe, stderr=pipe, text=True, cwd=ROOT, env=ENVIRON
+        [*START, *arguments], stdin=pipe, stdout=pipe, stderr=pipe, text=True, cwd=ROOT, env=ENVIRON
     ) as process:
         try:
             node = Started(process, json.loads(process.stdout.readline()))
@@ -66,12 +61,13 @@ def is_running(pid: int) -> bool:
 @pytest.mark.parametrize("more", [[], ["--brokers", "2", "--controllers", "1"]])
 def test_it_prints_one_line_and_stops_cleanly_when_its_standard_input_closes(more: list[str]) -> None:
     with started("--memory", *more) as klamm:
-        klamm.process.stdin.write("data is ignored\n")
+        klamm.process.stdin.write("data is ignored\nrestart\n")
         klamm.process.stdin.flush()
         for address in klamm.ready["bootstrap_servers"].split(","):
             WireClient(address).close()
         assert all(is_running(node["pid"]) for node in klamm.ready["nodes"])
     assert klamm.out == ""
+    assert ("no rolling restart with --memory" in klamm.err) == bool(more)
     assert not any(is_running(node["pid"]) for node in klamm.ready["nodes"])
 
 
@@ -147,40 +143,3 @@ def test_a_closed_standard_output_does_not_end_the_broker(tmp_path: Path) -> Non
         assert any("no process reads the standard output" in line for line in process.stderr)
         process.stdin.close()
         assert process.wait(60) == 0
-
-
-def assert_port_is_kept(directory: list[str], port: int) -> int:
-    """Start klamm until it has the port of its last start. Another program can have taken that one in between."""
-    for _ in range(3):
-        with started(*directory) as klamm:
-            pass
-        if klamm.port == port:
-            return port
-        assert f"port {port} of the last start is in use" in klamm.err
-        port = klamm.port
-    raise AssertionError("klamm never keeps its port")
-
-
-def test_a_restart_keeps_the_port_if_it_is_free(tmp_path: Path) -> None:
-    directory = ["--data-dir", str(tmp_path)]
-    (tmp_path / "klamm.port").write_text("99999999\n")
-    with started(*directory) as first:
-        assert (tmp_path / "klamm.port").read_text() == f"{first.port}\n", "an invalid port is replaced"
-    port = assert_port_is_kept(directory, first.port)
-    with socket.create_server(("127.0.0.1", port)):
-        with started(*directory) as other:
-            assert other.port != port
-        assert f"port {port} of the last start is in use" in other.err
-    assert_port_is_kept(directory, other.port)
-
-
-def test_the_port_is_taken_while_the_node_starts(tmp_path: Path) -> None:
-    code = (
-        "import klamm.launch.ports as k, klamm.cli.main as m; k.is_free = lambda *_: True; raise SystemExit(m.main())"
-    )
-    with socket.create_server(("127.0.0.1", 0)) as other:
-        taken = other.getsockname()[1]
-        (tmp_path / "klamm.port").write_text(f"{taken}\n")
-        with started("--data-dir", str(tmp_path), command=[sys.executable, "-c", code, *START[3:]]) as klamm:
-            assert klamm.port != taken
-    assert (tmp_path / "klamm.port").read_text() == f"{klamm.port}\n"

@@ -13,15 +13,19 @@ from klamm.log.disk.disk import ReadOnlyDisk
 from klamm.testing import Cluster, ClusterError
 
 
-def test_settings_in_the_environment_are_for_other_brokers(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_settings_come_neither_from_the_environment_nor_by_the_command_line(monkeypatch: pytest.MonkeyPatch) -> None:
     with Cluster() as other:
         other.create_topic("precious")
         monkeypatch.setenv("KAFKA_ADVERTISED_LISTENERS", f"PLAINTEXT://{other.bootstrap_servers}")
         monkeypatch.setenv("KAFKA_NUM_PARTITIONS", "many")
         monkeypatch.setenv("CLUSTER_ID", "nonsense!")
-        with Cluster(process=True) as cluster:
+        with Cluster(process=True, config={"delegation.token.secret.key": "a-word", "num.partitions": 3}) as cluster:
+            assert b"a-word" not in subprocess.check_output(
+                ["ps", "-ww", "-o", "args=", "-p", str(cluster.nodes[1].pid)]
+            )
             assert cluster.bootstrap_servers != other.bootstrap_servers
-            cluster.create_topic("mine")
+            cluster.create_topic("mine", -1)
+            assert cluster.leader("mine", 2) == 1
             cluster.reset()
         assert other.topics() == ["precious"]
 
@@ -57,11 +61,3 @@ def test_a_killed_test_leaves_no_broker(tmp_path: Path) -> None:
     test.kill()
     test.communicate()
     wait_until(lambda: not disk.is_locked(lock), "the end of the broker after that of its test")
-
-
-@pytest.mark.skipif(not Path("/proc/self").exists(), reason="reads Linux's /proc")
-def test_passwords_are_not_in_the_command_line():
-    with Cluster(process=True, config={"delegation.token.secret.key": "a-word", "num.partitions": "3"}) as cluster:
-        assert b"a-word" not in Path(f"/proc/{cluster.nodes[1].pid}/cmdline").read_bytes()
-        cluster.create_topic("t", -1)
-        assert cluster.leader("t", 2) == 1

@@ -119,8 +119,8 @@ def test_a_data_dir_is_kept(tmp_path: Path, process: bool) -> None:
     with Cluster(data_dir=str(tmp_path), process=process) as cluster:
         cluster.create_topic("kept")
         round_trip(cluster.bootstrap_servers, "kept")
-    assert (tmp_path / "meta.properties").exists()
-    with Cluster(data_dir=str(tmp_path), process=process) as cluster:
+    assert (tmp_path / "meta.properties").exists() and (tmp_path / "klamm.port").exists() == process
+    with Cluster(data_dir=str(tmp_path)) as cluster:
         assert cluster.topics() == ["kept"]
         consumer = KafkaConsumer(
             "kept", bootstrap_servers=cluster.bootstrap_servers, auto_offset_reset="earliest", fetch_max_wait_ms=10

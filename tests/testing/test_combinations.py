@@ -49,7 +49,7 @@ def test_the_quick_rows_have_all_pairs():
 def test_combination(on, tmp_path):
     values = {"brokers": 3, "controllers": 1, "data_dir": tmp_path, "secure": "tls,scram,acl"}
     values["features"] = {"share.version": 0, "metadata.version": 27}
-    config = {"offsets.topic.num.partitions": 1}
+    config = {"replica.fetch.backoff.ms": 20}
     with Cluster(config=config, **{name: values.get(name, True) for name in on}) as cluster:
         assert list(cluster.nodes) == [1, *[2, 3] * ("brokers" in on), *[101] * ("controllers" in on)]
         assert {node.pid == os.getpid() for node in cluster.nodes.values()} == {"process" not in on}
@@ -81,7 +81,7 @@ def test_combination(on, tmp_path):
                 assert b"<html" in call(cluster.console_url)
 
         def produce():
-            producer, errors = Producer({**cluster.client_config, "log_level": 0}), []
+            producer, errors = Producer({**cluster.client_config, "log_level": 0, "linger.ms": 0}), []
             producer.produce("t", b"value", on_delivery=lambda error, _: errors.append(error))
             assert producer.flush(30) == 0 and errors == [None]
 

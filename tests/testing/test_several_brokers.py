@@ -97,7 +97,7 @@ def test_a_producer_does_not_notice_that_the_leader_goes(how: str) -> None:
 
 
 def test_a_consumer_group_goes_on_after_each_node_has_restarted() -> None:
-    with Cluster(brokers=3) as cluster:
+    with Cluster(brokers=3, config={"offsets.topic.num.partitions": 1, "replica.fetch.backoff.ms": 20}) as cluster:
         cluster.create_topic("t")
         producer = KafkaProducer(bootstrap_servers=cluster.bootstrap_servers, acks="all", retries=100)
         consumer = KafkaConsumer(
@@ -167,10 +167,10 @@ def test_a_single_node_can_go_and_come_back_too(process: bool) -> None:
     with Cluster(process=process) as cluster:
         cluster.create_topic("t")
         (node,) = cluster.nodes.values()
-        for go in (node.stop, node.kill):
+        for go in (node.kill,) if process else (node.stop, node.kill):  # test_combinations.py stops a process
             producer = KafkaProducer(bootstrap_servers=cluster.bootstrap_servers)
             producer.send("t", b"value").get(timeout=10)
             producer.close()
             go()
             node.start()
-        assert values(cluster, "t", 2) == [b"value", b"value"]
+        assert values(cluster, "t", 2 - process) == [b"value"] * (2 - process)
