@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from klamm.client.offsets import EARLIEST, LATEST, Position, find_positions, list_offsets
+from klamm.client.offsets import Position, find_positions, log_ranges
 from klamm.client.operation import (
     Backoff,
     FindCoordinator,
@@ -214,11 +214,10 @@ def group_lag(group: Group) -> Operation[list[PartitionLag]]:
     committed = yield from committed_offsets(group.group_id, group.type)
     owners = {partition: member for member in group.members for partition in member.partitions}
     partitions = sorted(committed.keys() | owners.keys())
-    starts = yield from list_offsets(partitions, EARLIEST, is_partial=True)
-    ends = yield from list_offsets(partitions, LATEST, is_partial=True)
+    ranges = yield from log_ranges(partitions, is_partial=True)
     rows = []
     for partition in partitions:
-        start, end = (offsets[partition].offset if partition in offsets else None for offsets in (starts, ends))
+        start, end = ranges.get(partition, (None, None))
         rows.append(PartitionLag(partition, committed.get(partition), start, end, owners.get(partition)))
         if not len(rows) % _ROWS_PER_STEP:
             yield

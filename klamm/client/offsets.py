@@ -66,6 +66,15 @@ def list_offsets(
     }
 
 
+def log_ranges(
+    partitions: Collection[TopicPartition], *, is_committed: bool = False, is_partial: bool = False
+) -> Operation[dict[TopicPartition, tuple[int, int]]]:
+    """The first offset of each log, and the one after its last record. The flags are those of `list_offsets`."""
+    starts = yield from list_offsets(partitions, EARLIEST, is_partial=is_partial)
+    ends = yield from list_offsets(starts, LATEST, is_committed=is_committed, is_partial=is_partial)
+    return {partition: (starts[partition].offset, end.offset) for partition, end in ends.items()}
+
+
 def find_positions(
     positions: Mapping[TopicPartition, Position],
     current: Mapping[TopicPartition, int] | None = None,
@@ -80,13 +89,12 @@ def find_positions(
     # Negative timestamps have a special meaning.
     times = {partition: max(position.value, 0) for partition, position in positions.items() if position.kind == "time"}
     at_time = yield from list_offsets(times, times, is_committed=is_committed, is_partial=is_partial)
-    starts = yield from list_offsets(positions, EARLIEST, is_partial=is_partial)
-    ends = yield from list_offsets(positions, LATEST, is_committed=is_committed, is_partial=is_partial)
+    ranges = yield from log_ranges(positions, is_committed=is_committed, is_partial=is_partial)
     offsets = {}
     for partition, (kind, value) in positions.items():
-        if partition not in starts or partition not in ends or (kind == "time" and partition not in at_time):
+        if partition not in ranges or (kind == "time" and partition not in at_time):
             continue
-        start, end = starts[partition].offset, ends[partition].offset
+        start, end = ranges[partition]
         if kind == "time":
             offset = at_time[partition].offset if at_time[partition].offset >= 0 else end
         elif kind == "shift":
