@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
@@ -12,6 +13,8 @@ if TYPE_CHECKING:
 
 _PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 _PROTOCOL, _MECHANISM, _JAAS = "security.protocol", "sasl.mechanism", "sasl.jaas.config"
+_SECTION: Final = "KafkaClient"
+_MODULES: Final = {"PLAIN": "PlainLoginModule", "OAUTHBEARER": "OAuthBearerLoginModule"}
 
 
 class Access(NamedTuple):
@@ -54,14 +57,9 @@ def access_from(settings: Mapping[str, str]) -> Access:
 def _login(settings: Mapping[str, str]) -> Login:
     from klamm.client.sasl_login import SaslLogin
     from klamm.server.config.values import ConfigError
-    from klamm.server.security.sasl.jaas import parse_jaas
 
     mechanism = settings.get(_MECHANISM, "GSSAPI")
-    try:
-        options = parse_jaas(settings.get(_JAAS, ""))[0].options
-    except ValueError as error:
-        expected = str(error) if _JAAS in settings else "a login module with the options username and password"
-        raise ConfigError(_JAAS, None, expected) from None
+    options = _login_options(settings, mechanism)
     if mechanism == "OAUTHBEARER":
         from klamm.server.security.sasl.token_login import TokenLogin
 
@@ -71,3 +69,24 @@ def _login(settings: Mapping[str, str]) -> Login:
         return SaslLogin(mechanism, options.get("username", ""), options.get("password", ""), is_token=is_token)
     except ValueError:
         raise ConfigError(_MECHANISM, mechanism, "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER") from None
+
+
+def _login_options(settings: Mapping[str, str], mechanism: str) -> Mapping[str, str]:
+    """Those of the setting, or else of the section for clients in the JAAS file that KAFKA_OPTS names."""
+    from klamm.server.config.environment import settings_from
+    from klamm.server.config.system_properties import system_properties
+    from klamm.server.config.values import ConfigError
+    from klamm.server.security.sasl.jaas import options_of, parse_jaas, read_jaas_file
+
+    if _JAAS in settings:
+        try:
+            return parse_jaas(settings[_JAAS])[0].options
+        except ValueError as error:
+            raise ConfigError(_JAAS, None, str(error)) from None
+    location = "a JAAS file that KAFKA_OPTS names"
+    for variable in settings_from({"KAFKA_OPTS": os.environ.get("KAFKA_OPTS", "")}):
+        location = variable.value
+        if modules := read_jaas_file(location, system_properties(os.environ)).get(_SECTION):
+            return options_of(modules, _MODULES.get(mechanism, "ScramLoginModule"))
+    expected = f"a login module with the options username and password, or the section {_SECTION} in {location}"
+    raise ConfigError(_JAAS, None, expected)

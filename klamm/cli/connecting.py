@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import re
 import sys
 import time
@@ -15,6 +16,8 @@ from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.server.config.addresses import Address, address_text, parse_address
 
 DEFAULT_SERVER: Final = "127.0.0.1:9092"
+SERVER_VARIABLE: Final = "KLAMM_BOOTSTRAP_SERVER"
+CONFIG_VARIABLE: Final = "KLAMM_COMMAND_CONFIG"
 PAUSE_S: Final = 0.1
 _SECONDS_MAX: Final = 1_000_000
 
@@ -22,13 +25,17 @@ _SECONDS_MAX: Final = 1_000_000
 def add_server_argument(parser: argparse.ArgumentParser) -> None:
     """Add the options of all commands that talk to a running cluster."""
     parser.add_argument(
+        "-b",
         "--bootstrap-server",
         metavar="HOST:PORT",
-        default=DEFAULT_SERVER,
-        help=f"one or more brokers, separated by commas; the first that responds is used (default: {DEFAULT_SERVER})",
+        default=os.environ.get(SERVER_VARIABLE) or DEFAULT_SERVER,
+        help=f"one or more brokers, separated by commas (default: ${SERVER_VARIABLE}, or {DEFAULT_SERVER})",
     )
     parser.add_argument(
-        "--command-config", metavar="FILE", help="a properties file of a Kafka client, for TLS and SASL"
+        "--command-config",
+        metavar="FILE",
+        default=os.environ.get(CONFIG_VARIABLE) or None,
+        help=f"a properties file of a Kafka client, for TLS and SASL (default: ${CONFIG_VARIABLE})",
     )
 
 
@@ -78,7 +85,9 @@ def run_connected(args: argparse.Namespace, command: Callable[[Client, argparse.
         return report(failure_text(error), 2)
     except (KafkaError, ProtocolError) as error:
         return report(error, 1)
-    except (ValueError, OSError) as error:
+    except OSError as error:
+        return report(f"{error.filename}: {error.strerror}" if error.filename else error, 2)
+    except ValueError as error:
         return report(error, 2)
 
 

@@ -6,45 +6,117 @@ import argparse
 import codecs
 import importlib
 import io
+import os
 import sys
 from collections.abc import Sequence
-from typing import Final
+from types import ModuleType
+from typing import Final, NoReturn
 
 from klamm import __version__
-from klamm.cli.kafka_tools import run_tool, tool_name
+from klamm.cli.kafka_tools import TOOLS, run_tool, tool_module, tool_name
 
 COMMANDS: Final = {
     "start": ("start", "run a broker or a cluster"),
     "format": ("format", "format the data directories of a node"),
     "ready": ("ready", "wait until a broker accepts requests"),
-    "topics": ("commands.topics", "list, create, describe and delete topics"),
+    "produce": ("commands.produce", "send the lines of the standard input to a topic"),
+    "consume": ("commands.consume", "print the records of topics"),
+    "topics": ("commands.topics", "list, create, describe, change and delete topics"),
+    "groups": ("commands.groups", "list groups, show their lag, move their offsets, and delete them"),
+    "acls": ("commands.acls", "list, create and delete ACLs"),
+    "users": ("commands.users", "list, create and delete the users of SCRAM"),
+    "quotas": ("commands.quotas", "list, set and delete quotas"),
     "cluster": ("cluster", "show the state of a running cluster, or restart its nodes"),
     "log": ("log", "show, check and repair the files of a data directory"),
     "compat": ("compat", "compare a server with real Kafka, and print a score card"),
     "proxy": ("proxy", "show, record and replay Kafka traffic, and inject faults"),
     "kproto": ("kproto", "convert Kafka messages to and from JSON lines"),
+    "completion": ("commands.completion", "print a script that completes commands in bash, zsh or fish"),
     "version": ("version", "show the versions of klamm and of its Kafka protocol"),
 }
 """Command -> (module of `klamm.cli`, its help text). Each module has `add_arguments(parser)` and `run(args)`."""
+SINGULAR: Final = {name[:-1]: name for name in ("topics", "groups", "acls", "users", "quotas")}
+"""The names that users of rpk type."""
+_SHARED_OPTIONS: Final = {"-b": 1, "--bootstrap-server": 1, "--command-config": 1, "--timeout": 1, "--json": 0}
+"""The options that can also come before a command, with the number of their values."""
+_EPILOG: Final = """\
+Kafka's tools, with Kafka's options:
+  {tools}
+
+'klamm start' runs a broker on 127.0.0.1:9092. The other commands use that address, or -b HOST:PORT, or the variable
+KLAMM_BOOTSTRAP_SERVER. See 'klamm COMMAND --help' for the options."""
 _ESCAPE: Final = "klamm-escape"
+
+
+class _Parser(argparse.ArgumentParser):
+    """Reports invalid arguments in one line."""
+
+    def error(self, message: str) -> NoReturn:
+        self.exit(2, f"{self.prog}: error: {' '.join(message.split())}; see '{self.prog} --help'\n")
 
 
 def parser(only: str | None = None) -> argparse.ArgumentParser:
     """The parser of the command line. `only`: the command whose arguments are needed; others are not imported."""
-    top = argparse.ArgumentParser(
+    tools = list(TOOLS)
+    top = _Parser(
         prog="klamm",
         description="A Kafka-compatible server for any Kafka client.",
-        epilog="See 'klamm COMMAND --help' for the options. 'klamm start' runs a broker on 127.0.0.1:9092.",
+        epilog=_EPILOG.format(tools=",\n  ".join(", ".join(tools[at : at + 4]) for at in range(0, len(tools), 4))),
+        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     top.add_argument("--version", action="version", version=f"klamm {__version__}")
     commands = top.add_subparsers(dest="command", metavar="COMMAND", required=True)
-    for name, (module, line) in COMMANDS.items():
+    for name in [only] if only in COMMANDS else COMMANDS:
+        assert name is not None
+        line = COMMANDS[name][1]
         sub = commands.add_parser(
             name, help=line, description=line[0].upper() + line[1:] + ".", formatter_class=argparse.RawTextHelpFormatter
         )
         if name == only:
-            importlib.import_module(f"klamm.cli.{module}").add_arguments(sub)
+            command_module(name).add_arguments(sub)
     return top
+
+
+def command_module(name: str) -> ModuleType:
+    return importlib.import_module(f"klamm.cli.{COMMANDS[name][0]}")
+
+
+def _in_order(arguments: Sequence[str]) -> list[str]:
+    """The command and its subcommand first, by their usual names, and then all options."""
+    words: list[str] = []
+    options: list[str] = []
+    rest = list(arguments)
+    while rest and len(words) < (2 if words and words[0] in (*SINGULAR.values(), "cluster") else 1):
+        if rest[0] in _SHARED_OPTIONS:
+            size = 1 + _SHARED_OPTIONS[rest[0]]
+        elif rest[0].partition("=")[0] in _SHARED_OPTIONS or rest[0].startswith("-b"):
+            size = 1
+        elif rest[0].startswith("-"):
+            break
+        else:
+            word = rest.pop(0)
+            words.append(word if words else SINGULAR.get(word, word))
+            continue
+        options, rest = options + rest[:size], rest[size:]
+    if words in (["topics", "produce"], ["topics", "consume"]):  # as in rpk
+        del words[0]
+    return [*words, *options, *rest]
+
+
+def _tool_arguments(name: str, arguments: list[str]) -> list[str]:
+    """As a subcommand, a tool that connects to a cluster also takes -b and klamm's variables."""
+    if not arguments or not hasattr(tool_module(name), "OPTIONS"):
+        return arguments
+    from klamm.cli.connecting import CONFIG_VARIABLE, SERVER_VARIABLE
+
+    arguments = ["--bootstrap-server" if word == "-b" else word for word in arguments]
+    for variable, options in (
+        (SERVER_VARIABLE, ("--bootstrap-server", "--broker-list")),
+        (CONFIG_VARIABLE, ("--command-config", "--producer.config", "--consumer.config")),
+    ):
+        if os.environ.get(variable) and not any(word.startswith(options) for word in arguments):
+            arguments = [options[0], os.environ[variable], *arguments]
+    return arguments
 
 
 def _escape(error: UnicodeError) -> tuple[str, int]:
@@ -65,12 +137,15 @@ def main(argv: Sequence[str] | None = None) -> int:
         sys.stdout.reconfigure(errors=_ESCAPE)
     if argv is None and (tool := tool_name(sys.argv[0])) is not None:
         return run_tool(tool, sys.argv[1:])
-    arguments = list(sys.argv[1:] if argv is None else argv)
-    chosen = next((a for a in arguments if not a.startswith("-")), None)
-    args = parser(chosen).parse_args(arguments)
-    module = importlib.import_module(f"klamm.cli.{COMMANDS[args.command][0]}")
+    arguments = _in_order(sys.argv[1:] if argv is None else argv) or ["--help"]
+    if (tool := tool_name(arguments[0])) is not None:
+        return run_tool(tool, _tool_arguments(tool, arguments[1:]))
+    args = parser(arguments[0]).parse_args(arguments)
     try:
-        return int(module.run(args))
+        status = int(command_module(args.command).run(args))
+        if sys.stdout is not None and not sys.stdout.closed:
+            sys.stdout.flush()  # a closed pipe may show only now
+        return status
     except KeyboardInterrupt:
         return 130
     except BrokenPipeError:

@@ -2,21 +2,63 @@
 
 from __future__ import annotations
 
+import os
+import stat
 import sys
+import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from typing import IO, TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    from rich.progress import Progress
+
+_DELAY_S: Final = 0.5
 
 
 @contextmanager
-def progress_bar(title: str, total_bytes: int, is_enabled: bool = True) -> Iterator[Callable[[int], None] | None]:
-    """Yields a function that adds finished bytes to the bar; None without a terminal."""
+def progress_bar(
+    title: str, total: int | None, is_enabled: bool = True, *, unit: str = "bytes", is_delayed: bool = False
+) -> Iterator[Callable[[int], None] | None]:
+    """Yields a function that adds finished units to the bar; None without a terminal.
+
+    `total` None: unknown. `is_delayed`: the bar appears only if the work takes a while.
+    """
     if not (is_enabled and sys.stderr.isatty()):
         yield None
         return
+    shown_s = time.monotonic() + _DELAY_S * is_delayed
+    bar, done = None, 0
+
+    def advance(count: int) -> None:
+        nonlocal bar, done
+        done += count
+        if bar is None and time.monotonic() >= shown_s:
+            bar = stack.enter_context(_bar(unit))
+            bar.add_task(title, total=total)
+        if bar is not None:
+            bar.update(bar.task_ids[0], completed=done)
+
+    with ExitStack() as stack:
+        advance(0)
+        yield advance
+
+
+def _bar(unit: str) -> Progress:
     from rich.console import Console
     from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn, TimeRemainingColumn, TransferSpeedColumn
 
-    columns = (TextColumn("{task.description}"), BarColumn(), DownloadColumn(), TransferSpeedColumn())
-    with Progress(*columns, TimeRemainingColumn(), console=Console(stderr=True), transient=True) as bar:
-        task = bar.add_task(title, total=total_bytes)
-        yield lambda size: bar.advance(task, size)
+    amounts = (
+        [DownloadColumn(), TransferSpeedColumn()] if unit == "bytes" else [TextColumn(f"{{task.completed:,}} {unit}")]
+    )
+    columns = (TextColumn("{task.description}"), BarColumn(), *amounts, TimeRemainingColumn())
+    return Progress(*columns, console=Console(stderr=True), transient=True)
+
+
+def file_size(stream: IO[Any]) -> int | None:
+    """The size of the file of a stream; None for a pipe or a terminal."""
+    try:
+        status = os.fstat(stream.fileno())
+    except OSError:
+        return None
+    return status.st_size if stat.S_ISREG(status.st_mode) else None

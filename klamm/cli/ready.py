@@ -31,6 +31,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--brokers", type=int, default=1, metavar="N", help="wait until the cluster has N brokers (default: 1)"
     )
+    parser.add_argument("--json", action="store_true", help="print the address of the broker as JSON")
 
 
 def run(args: argparse.Namespace) -> int:
@@ -42,7 +43,7 @@ def run(args: argparse.Namespace) -> int:
         server = await_brokers(servers, args.brokers, args.timeout, access)
     except Unreachable as error:
         return report(f"not ready after {args.timeout:g} s: {error}")
-    print(f"{server} is ready")
+    print(f'{{"ready": true, "address": "{server}"}}' if args.json else f"{server} is ready")
     return 0
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from compat.features.commands.in_process import Done, klamm
 from klamm.cli.kafka_tools import run_tool
 from klamm.cli.main import main
 from klamm.testing import Cluster
@@ -77,3 +78,24 @@ def test_wrong_settings_are_refused_at_once(
     written = capsys.readouterr()
     assert reason in written.out + written.err
     assert "mistyped" not in written.out + written.err
+
+
+def test_the_user_comes_from_the_jaas_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    module = "org.apache.kafka.common.security.plain.PlainLoginModule required"
+    (tmp_path / "client").write_text("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n")
+    (tmp_path / "right").write_text(
+        f'KafkaServer {{ {module} username="a" password="b"; }};\n'
+        f'KafkaClient {{ x.ScramLoginModule required username="a"; {module} username="admin" password="${{word}}"; }};'
+    )
+    (tmp_path / "without").write_text(f'KafkaServer {{ {module} username="admin" password="admin-secret"; }};')
+    with Cluster(secure="plain") as cluster:
+        (tmp_path / "own").write_text(cluster.client_properties)
+
+        def run(jaas: str, settings: str = "client") -> Done:
+            monkeypatch.setenv("KAFKA_OPTS", f"-Dword=admin-secret -Djava.security.auth.login.config={tmp_path / jaas}")
+            where = ["-b", cluster.bootstrap_servers, "--command-config", str(tmp_path / settings)]
+            return klamm("kafka-topics", "--list", *where)
+
+        assert run("right") == run("missing", "own") == (0, "", "")
+        assert f"or the section KafkaClient in {tmp_path / 'without'}" in run("without").err
+        assert "expected a readable file" in run("missing").err

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from compat.features.commands.in_process import klamm
 from compat.harness.waiting import wait_until
 from klamm.client.consumer import assign_ranges
 from klamm.kproto.murmur2 import murmur2
@@ -30,9 +31,7 @@ def tool(cluster: Cluster):
     """Runs a tool on the cluster with a standard input: exit status, standard output and error."""
 
     def run(name: str, *arguments: str, stdin: str = "") -> tuple[int, str, str]:
-        command = [*TOOLS, name, "--bootstrap-server", cluster.bootstrap_servers, *arguments]
-        done = subprocess.run(command, input=stdin.encode(), capture_output=True, timeout=60, check=False, cwd=ROOT)
-        return done.returncode, done.stdout.decode(), done.stderr.decode()
+        return klamm(name, "--bootstrap-server", cluster.bootstrap_servers, *arguments, stdin=stdin)
 
     return run
 
@@ -113,6 +112,7 @@ def test_a_group_continues_after_its_last_record(cluster: Cluster, tool) -> None
     assert (status, "Group workers not found." in out) == (0, True)
 
 
+@pytest.mark.soak
 def test_consumers_of_a_group_share_the_partitions(cluster: Cluster, tool) -> None:
     cluster.create_topic("shared", 4)
     command = [*TOOLS, "kafka-console-consumer", "--bootstrap-server", cluster.bootstrap_servers]
@@ -169,7 +169,7 @@ def test_ranges() -> None:
         ("kafka-console-producer", ["--topic", "t", "--compression-codec", "rar"], "Unknown compression name: rar"),
         ("kafka-console-producer", ["--topic", "t", "--property", "parse.key"], "Invalid property 'parse.key'"),
         ("kafka-consumer-groups", ["--describe"], "Option [describe] takes one of these options"),
-        ("kafka-consumer-groups", ["--reset-offsets", "--group", "g"], "--reset-offsets is not supported"),
+        ("kafka-consumer-groups", ["--reset-offsets", "--group", "g"], "requires one of the following scenarios"),
         ("kafka-consumer-groups", ["--list", "--state", "tired"], "Invalid state list 'tired'"),
     ],
 )
@@ -189,3 +189,22 @@ def test_it_ends_with_the_program_that_reads_its_output(cluster: Cluster, tool) 
         cwd=ROOT,
     )
     assert out == b"x\nx\n"
+
+
+def test_offsets_are_exported_reset_and_deleted(cluster: Cluster, tool, tmp_path: Path) -> None:
+    cluster.create_topic("plan", 2)
+    klamm("produce", "plan", "-p", "1", "-b", cluster.bootstrap_servers, stdin="a\nb\nc\n")
+    assert tool("kafka-get-offsets", "--topic", "pl.n") == (0, "plan:0:0\nplan:1:3\n", "")
+    assert tool("kafka-get-offsets", "--topic-partitions", "plan:1-", "--time", "earliest")[1] == "plan:1:0\n"
+
+    def reset(*arguments: str) -> str:
+        return tool("kafka-consumer-groups", "--reset-offsets", "--group", "planned", *arguments)[1]
+
+    (tmp_path / "plan.csv").write_text(reset("--topic", "plan", "--to-offset", "2", "--export"))
+    assert "planned" not in tool("kafka-consumer-groups", "--list")[1]
+    assert reset("--from-file", str(tmp_path / "plan.csv"), "--execute").split()[-4:] == ["planned", "plan", "1", "2"]
+    assert reset("--all-topics", "--shift-by", "-1", "--execute", "--export") == "plan,0,0\nplan,1,1\n\n"
+    assert reset("--topic", "plan:1", "--by-duration", "PT1H", "--export") == "plan,1,0\n\n"
+    out = tool("kafka-consumer-groups", "--delete-offsets", "--group", "planned", "--topic", "plan:0")[1]
+    assert out.split()[-3:] == ["plan", "0", "Successful"]
+    assert reset("--all-topics", "--to-current", "--export") == "plan,1,1\n\n"

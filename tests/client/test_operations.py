@@ -6,12 +6,16 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
 
 import pytest
 
+from compat.features.commands.other_clients import write_transaction
 from compat.harness.waiting import wait_until
 from klamm.client import configs, groups, topics
 from klamm.client.blocking import Client
+from klamm.client.consumer import Consumer
 from klamm.client.offsets import EARLIEST, LATEST, Position, find_positions, list_offsets
 from klamm.client.operation import Offload
 from klamm.client.producing import Appended, NewRecord, Producer
@@ -22,7 +26,6 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, batches, build_batch
 from klamm.testing import Cluster
-from tests.client.transactions import write_transaction
 
 NOW_MS = int(time.time() * 1000)
 
@@ -181,6 +184,42 @@ def test_a_compacted_topic_is_emptied_and_keeps_its_policy(client):
     described = client.run(topics.list_topics(["table"]))
     client.run(topics.add_config(described))
     assert described[0].config == {"cleanup.policy": "compact", "retention.ms": "5"}
+
+
+def test_members_share_partitions_and_commit_only_what_is_processed(client):
+    client.run(topics.create_topic("shared", partitions=4))
+    now_ms = count(0, 10_000)  # every poll is due for a heartbeat
+
+    def poll(connection, consumer):
+        return [one.record.value for one in connection.run(consumer.poll(next(now_ms), 5))]
+
+    def sizes():
+        return sorted(len(member.partitions) for member in client.run(groups.describe_group("team")).members)
+
+    first, second = (Consumer(["shared"], Position("earliest"), group_id="team") for _ in range(2))
+    poll(client, first)
+    with Client([client.server], time) as other, ThreadPoolExecutor(1) as pool:
+        joining = pool.submit(poll, other, second)
+        wait_until(lambda: poll(client, first) or joining.done())
+        assert (joining.result(), sizes()) == ([], [2, 2])
+        client.run(Producer("shared", 0).produce([NewRecord(n, None, b"%d" % n) for n in range(4)], NOW_MS))
+        processed = wait_until(lambda: poll(client, first))
+        first.mark_processed()
+        dropped = wait_until(lambda: poll(other, second))
+        other.run(second.close())
+    assert sorted(processed + dropped) == [b"0", b"1", b"2", b"3"]
+    assert wait_until(lambda: poll(client, first)) == dropped
+    assert sizes() == [4]
+    client.run(first.close())
+
+
+def test_a_consumer_reads_new_partitions_from_their_start(client):
+    fill(client, "growing", [b"old"])
+    consumer = Consumer(["growing"], Position("latest"))
+    assert client.run(consumer.poll(0, 1)) == []
+    client.run(topics.add_partitions("growing", 2))
+    client.run(Producer("growing", 0).produce([NewRecord(1, None, b"new")], NOW_MS))
+    assert [one.record.value for one in client.run(consumer.poll(10_000, 1))] == [b"new"]
 
 
 def test_leaders_and_coordinators_move():

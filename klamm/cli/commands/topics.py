@@ -1,188 +1,202 @@
-"""`klamm topics`: list, create, describe and delete the topics of a running cluster."""
+"""`klamm topics`: list, create, describe, change and delete topics."""
 
 from __future__ import annotations
 
 import argparse
-import json
-from typing import Any
 
-from klamm.cli.connecting import add_server_argument, plain, report, run_connected, seconds
-from klamm.client import topics as operations
-from klamm.client.blocking import Client, ConnectionFailed
-from klamm.client.topics import Topic
+from klamm.cli.commands.parts import (
+    POSITIONS,
+    Row,
+    amount,
+    count,
+    for_each,
+    partition_numbers,
+    position,
+    print_table,
+    setting,
+    show,
+    subcommands,
+)
+from klamm.cli.commands.parts import run as run
+from klamm.cli.connecting import plain
+from klamm.client import topics
+from klamm.client.blocking import Client
+from klamm.client.configs import TOPIC, alter_configs
+from klamm.client.offsets import find_positions, log_ranges
+from klamm.client.routing import find_topic, partitions_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 
-_EPILOG = """\
-exit status: 0 done, 1 the cluster refused it, 2 no broker responds
-
-examples:
+_REPLICAS_MAX = 32767
+_EXAMPLES = """\
   klamm topics list
   klamm topics create orders --partitions 6 --config cleanup.policy=compact
-  klamm topics create orders payments --if-not-exists --bootstrap-server kafka1:9092,kafka2:9092
+  klamm topics create orders payments --if-not-exists -b kafka1:9092,kafka2:9092
   klamm topics describe orders --json | jq '.[].partitions[].leader_id'
+  klamm topics alter-config orders --set retention.ms=3600000 --delete cleanup.policy
+  klamm topics add-partitions orders --total 12
+  klamm topics delete-records orders --before 7d
   klamm topics delete orders"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.epilog = _EPILOG
-    commands = parser.add_subparsers(dest="topics_command", metavar="COMMAND", required=True)
-
-    def command(name: str, text: str, topics: str | None) -> argparse.ArgumentParser:
-        sub = commands.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
-        if topics is not None:
-            sub.add_argument("topics", metavar="TOPIC", nargs=topics, help="name of a topic")
-        add_server_argument(sub)
-        sub.add_argument("--json", action="store_true", help="print the topics as a JSON array")
-        sub.add_argument(
-            "--timeout",
-            type=seconds,
-            default=30.0,
-            metavar="SECONDS",
-            help="how long to wait for a response (default: 30)",
-        )
-        return sub
-
-    command("list", "print the names of the topics", None).add_argument(
-        "--internal", action="store_true", help="include internal topics such as __consumer_offsets"
+    add = subcommands(parser, _EXAMPLES)
+    add("list ls", _list, "print the names of the topics").add_argument(
+        "-i", "--internal", action="store_true", help="include internal topics such as __consumer_offsets"
     )
-    create = command("create", "create topics, and wait until they have leaders", "+")
-    create.add_argument("--partitions", type=_count, metavar="N", default=-1, help="(default: the broker's)")
-    create.add_argument("--replication-factor", type=_count, metavar="N", default=-1, help="(default: the broker's)")
-    create.add_argument(
-        "--config",
-        metavar="KEY=VALUE",
-        type=_setting,
-        action="append",
-        default=[],
-        help="a setting of the topic; can be repeated",
-    )
+    create = add("create", _create, "create topics, and wait until they have leaders")
+    for names in (("-p", "--partitions"), ("-r", "--replication-factor")):
+        create.add_argument(*names, type=count, metavar="N", default=-1, help="(default: the broker's)")
     create.add_argument("--if-not-exists", action="store_true", help="succeed if a topic exists, without changing it")
-    command("describe", "show partitions, replicas and settings", "*")
-    delete = command("delete", "delete topics with all their records", "+")
+    describe = add("describe", _describe, "show settings, and the replicas and offsets of each partition")
+    describe.add_argument("topics", metavar="TOPIC", nargs="*", help="name of a topic (default: all)")
+    alter = add("alter-config", _alter_config, "change settings of topics")
+    for sub, names in ((create, ("-c", "--config")), (alter, ("-s", "--set"))):
+        sub.add_argument(
+            *names, metavar="KEY=VALUE", type=setting, action="append", default=[], help="a setting; can be repeated"
+        )
+    alter.add_argument(
+        "-d", "--delete", metavar="KEY", action="append", default=[], help="reset a setting; can be repeated"
+    )
+    grow = add("add-partitions", _add_partitions, "add partitions to topics")
+    how_many = grow.add_mutually_exclusive_group(required=True)
+    how_many.add_argument("-n", "--num", type=count, metavar="N", help="add N partitions")
+    how_many.add_argument("--total", type=count, metavar="N", help="add partitions until there are N")
+    trim = add("delete-records trim-prefix", _delete_records, "delete the oldest records of a topic")
+    trim.add_argument("topic", metavar="TOPIC", help="name of a topic")
+    trim.add_argument(
+        "-o", "--before", "--offset", type=position, required=True, metavar="POSITION",
+        help=f"the first record to keep: {POSITIONS}; -N keeps the last N",
+    )  # fmt: skip
+    trim.add_argument(
+        "-p", "--partitions", type=partition_numbers, action="extend", default=[], metavar="N,N", help="(default: all)"
+    )
+    delete = add("delete", _delete, "delete topics with all their records")
     delete.add_argument("--if-exists", action="store_true", help="succeed if a topic does not exist")
+    for sub in (create, alter, grow, delete):
+        sub.add_argument("topics", metavar="TOPIC", nargs="+", help="name of a topic")
 
 
-def _count(text: str) -> int:
-    if not text.isdecimal() or not 0 < int(text) < 1 << 31:
-        raise argparse.ArgumentTypeError(f"must be a number from 1, not {text!r}")
-    return int(text)
+def _list(client: Client, args: argparse.Namespace) -> None:
+    listed = [topic for topic in client.run(topics.list_topics()) if args.internal or not topic.is_internal]
+    show(args, [_row(topic) for topic in listed], "{name}")
 
 
-def _setting(text: str) -> tuple[str, str]:
-    key, equals, value = text.partition("=")
-    if not equals or not key.strip():
-        raise argparse.ArgumentTypeError(f"must have the form KEY=VALUE, not {text!r}")
-    return key.strip(), value.strip()
-
-
-def run(args: argparse.Namespace) -> int:
-    return run_connected(args, _COMMANDS[args.topics_command])
-
-
-def _list(client: Client, args: argparse.Namespace) -> int:
-    topics = [topic for topic in client.run(operations.list_topics()) if args.internal or not topic.is_internal]
+def _describe(client: Client, args: argparse.Namespace) -> None:
+    described = client.run(topics.list_topics(dict.fromkeys(args.topics) or None))
+    described = [topic for topic in described if args.topics or not topic.is_internal]
+    client.run(topics.add_config(described))
+    ranges = client.run(log_ranges([(t.name, one.index) for t in described for one in t.partitions], is_partial=True))
+    rows = [_row(topic) for topic in described]
+    for row in rows:
+        for one in row["partitions"]:
+            one["start_offset"], one["end_offset"] = ranges.get((row["name"], one["index"]), (None, None))
     if args.json:
-        _print_json(topics)
-    else:
-        for topic in topics:
-            print(topic.name)
-    return 0
-
-
-def _describe(client: Client, args: argparse.Namespace) -> int:
-    if args.topics:
-        topics = client.run(operations.list_topics(dict.fromkeys(args.topics)))
-    else:
-        topics = [topic for topic in client.run(operations.list_topics()) if not topic.is_internal]
-    client.run(operations.add_config(topics))
-    if args.json:
-        _print_json(topics)
-        return 0
-    for topic in topics:
+        show(args, rows)
+        return
+    for topic, row in zip(described, rows, strict=True):
         print(f"{topic.name}: {_size(topic)}, id {topic.topic_id}")
         for key, value in (topic.config or {}).items():
             print(plain(f"  {key}={value}"))
-        rows = [["partition", "leader", "replicas", "in sync"]]
-        for one in topic.partitions:
-            leader = str(one.leader_id) if one.leader_id >= 0 else "none"
-            rows.append([str(one.index), leader, *(",".join(map(str, ids)) for ids in (one.replicas, one.isr))])
-        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-        for row in rows:
-            print("  " + "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
-    return 0
+        print_table([_partition_cells(one) for one in row["partitions"]], "  ")
+
+
+def _partition_cells(one: Row) -> Row:
+    leader = one["leader_id"] if one["leader_id"] >= 0 else "none"
+    cells = {"partition": one["index"], "leader": leader, "replicas": one["replicas"], "in_sync": one["isr"]}
+    return cells | {"start": one["start_offset"], "end": one["end_offset"]}
 
 
 def _create(client: Client, args: argparse.Namespace) -> int:
-    status, created = 0, []
-    for name in dict.fromkeys(args.topics):
+    if args.replication_factor > _REPLICAS_MAX:
+        raise ValueError(f"--replication-factor must be at most {_REPLICAS_MAX}")
+
+    def create(name: str) -> Row:
+        verb = "created"
+        options = {"partitions": args.partitions, "replication_factor": args.replication_factor}
         try:
-            client.run(
-                operations.create_topic(
-                    name,
-                    partitions=args.partitions,
-                    replication_factor=args.replication_factor,
-                    config=dict(args.config).items(),
-                    timeout_ms=int(args.timeout * 1000),
-                )
-            )
+            config, timeout_ms = dict(args.config).items(), int(args.timeout * 1000)
+            client.run(topics.create_topic(name, config=config, timeout_ms=timeout_ms, **options))
         except KafkaError as error:
             if not (args.if_not_exists and error.code == errors.TOPIC_ALREADY_EXISTS):
-                status = _refused(name, error)
-                continue
+                raise
             verb = "exists already"
+        client.run(topics.await_topics([name]))
+        (topic,) = client.run(topics.list_topics([name]))
+        if args.json:
+            client.run(topics.add_config([topic]))
         else:
-            verb = "created"
-        client.run(operations.await_topics([name]))
-        (topic,) = client.run(operations.list_topics([name]))
-        created.append(topic)
-        if not args.json:
             print(f"{name}: {verb}, {_size(topic)}")
+        return _row(topic)
+
+    rows, status = for_each(args.topics, create)
     if args.json:
-        client.run(operations.add_config(created))
-        _print_json(created)
+        show(args, rows)
     return status
+
+
+def _alter_config(client: Client, args: argparse.Namespace) -> int:
+    changes = [*dict(args.set).items(), *dict.fromkeys(args.delete).items()]
+    if not changes:
+        raise ValueError("alter-config requires --set KEY=VALUE or --delete KEY")
+
+    def alter(name: str) -> Row:
+        client.run(alter_configs(TOPIC, name, changes))
+        return {"name": name, "config": dict(changes)}
+
+    rows, status = for_each(args.topics, alter)
+    show(args, rows, f"{{name}}: {amount(len(changes), 'setting')} changed")
+    return status
+
+
+def _add_partitions(client: Client, args: argparse.Namespace) -> int:
+    def grow(name: str) -> Row:
+        total = args.total or len(client.run(find_topic(name)).leaders) + args.num
+        client.run(topics.add_partitions(name, total))
+        client.run(topics.await_topics([name], partitions=total))
+        return {"name": name, "partitions": total}
+
+    rows, status = for_each(args.topics, grow)
+    show(args, rows, "{name}: {partitions} partitions")
+    return status
+
+
+def _delete_records(client: Client, args: argparse.Namespace) -> None:
+    if args.before.kind == "shift" and args.before.value > 0:
+        raise ValueError(f"--before +{args.before.value} is after the end: leave out the plus for an offset")
+    partitions = client.run(partitions_of([args.topic], args.partitions))
+    offsets = client.run(find_positions(dict.fromkeys(partitions, args.before)))
+    for (_, index), end in offsets.items():
+        if args.before.kind == "offset" and args.before.value > end:  # a typing error must not delete everything
+            reason = f"{args.topic}-{index} ends at offset {end}; `--before end` deletes all records"
+            raise KafkaError(errors.OFFSET_OUT_OF_RANGE, reason)
+    starts = client.run(topics.delete_records(offsets))
+    show(args, [{"topic": name, "partition": index, "start_offset": starts[name, index]} for name, index in partitions])
 
 
 def _delete(client: Client, args: argparse.Namespace) -> int:
-    status, deleted = 0, []
-    for name in dict.fromkeys(args.topics):
+    def delete(name: str) -> Row:
         try:
-            client.run(operations.delete_topics([name], timeout_ms=int(args.timeout * 1000)))
+            client.run(topics.delete_topics([name], timeout_ms=int(args.timeout * 1000)))
         except KafkaError as error:
             if not (args.if_exists and error.code == errors.UNKNOWN_TOPIC_OR_PARTITION):
-                status = _refused(name, error)
-            elif not args.json:
-                print(f"{name}: does not exist")
-            continue
-        client.run(operations.await_topics([name], partitions=0))
-        deleted.append({"name": name})
-        if not args.json:
-            print(f"{name}: deleted")
+                raise
+            return {"name": name, "result": "does not exist"}
+        client.run(topics.await_topics([name], partitions=0))
+        return {"name": name, "result": "deleted"}
+
+    rows, status = for_each(args.topics, delete)
     if args.json:
-        print(json.dumps(deleted, indent=1))
+        rows = [{"name": row["name"]} for row in rows if row["result"] == "deleted"]
+    show(args, rows, "{name}: {result}")
     return status
 
 
-_COMMANDS = {"list": _list, "create": _create, "describe": _describe, "delete": _delete}
+def _size(topic: topics.Topic) -> str:
+    return f"{amount(len(topic.partitions), 'partition')}, {amount(topic.replication_factor, 'replica')}"
 
 
-def _refused(name: str, error: KafkaError) -> int:
-    if isinstance(error, ConnectionFailed):
-        raise error
-    return report(f"{name}: {error}")
-
-
-def _size(topic: Topic) -> str:
-    partitions, replicas = len(topic.partitions), topic.replication_factor
-    return f"{partitions} partition{'s'[: partitions != 1]}, {replicas} replica{'s'[: replicas != 1]}"
-
-
-def _print_json(topics: list[Topic]) -> None:
-    print(json.dumps([_as_json(topic) for topic in topics], indent=1))
-
-
-def _as_json(topic: Topic) -> dict[str, Any]:
+def _row(topic: topics.Topic) -> Row:
     row = {"name": topic.name, "topic_id": topic.topic_id, "is_internal": topic.is_internal}
     partitions = [{name: value for name, value in vars(one).items() if value is not None} for one in topic.partitions]
     return {**row, **({} if topic.config is None else {"config": topic.config}), "partitions": partitions}

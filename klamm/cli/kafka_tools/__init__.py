@@ -4,8 +4,8 @@ A link to the `klamm` command runs the tool that it is named after, with or with
 
     ln -s "$(command -v klamm)" /usr/local/bin/kafka-topics
 
-`python -m klamm.cli.kafka_tools kafka-topics ...` runs it without a link. Arguments, output, messages and exit status
-are those of Kafka. An option that is not supported is refused, and the message names it.
+`klamm kafka-topics ...` runs it without a link. Arguments, output, messages and exit status are those of Kafka. An
+option that is not supported is refused, and the message names it. Begin with `options.py` and `get_offsets.py`.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import importlib
 import os
 import sys
 from collections.abc import Sequence
+from types import ModuleType
 from typing import Final
 
 TOOLS: Final = {
@@ -23,13 +24,19 @@ TOOLS: Final = {
     "kafka-console-producer": "console_producer",
     "kafka-console-consumer": "console_consumer",
     "kafka-consumer-groups": "consumer_groups",
+    "kafka-acls": "acls",
+    "kafka-get-offsets": "get_offsets",
+    "kafka-delegation-tokens": "delegation_tokens",
     "kafka-storage": "storage",
     "kafka-server-start": "server_start",
     "cub": "cub",
     "ub": "cub",
     "zookeeper-server-start": "zookeeper_server_start",
 }
-"""Tool -> its module here. Each has `run(name, arguments)`, which returns the exit status."""
+"""Tool -> its module here. Each has `run(name, arguments)`, which returns the exit status.
+
+Those that connect to a cluster also have `OPTIONS`.
+"""
 
 
 def tool_name(path: str) -> str | None:
@@ -38,11 +45,14 @@ def tool_name(path: str) -> str | None:
     return name if name in TOOLS else None
 
 
+def tool_module(name: str) -> ModuleType:
+    return importlib.import_module(f"klamm.cli.kafka_tools.{TOOLS[name]}")
+
+
 def run_tool(name: str, arguments: Sequence[str]) -> int:
     """Run a tool. Returns its exit status."""
-    module = importlib.import_module(f"klamm.cli.kafka_tools.{TOOLS[name]}")
     try:
-        return int(module.run(name, list(arguments)))
+        return int(tool_module(name).run(name, list(arguments)))
     except KeyboardInterrupt:
         return 130
     except BrokenPipeError:

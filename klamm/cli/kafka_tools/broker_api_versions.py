@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Mapping, Sequence
+from typing import Final
 
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect
 from klamm.client.blocking import failure_text
 from klamm.kproto.apis import APIS, BROKER
 from klamm.kproto.errors import KafkaError, ProtocolError
 
+OPTIONS: Final = CONNECTION_OPTIONS
+
 
 def run(name: str, arguments: Sequence[str]) -> int:
-    parser = ToolParser(name, "This tool helps to retrieve broker version information.", CONNECTION_OPTIONS)
+    parser = ToolParser(name, "This tool helps to retrieve broker version information.", OPTIONS)
     args = parser.parse(arguments)
-    if args.bootstrap_server is None:
-        parser.error('Missing required argument "[bootstrap-server]"')
+    parser.require(args, "bootstrap-server")
     try:
         with connect(name, args.bootstrap_server, args.command_config) as client:
             for broker in sorted(client.metadata().brokers, key=lambda broker: int(broker.node_id)):

@@ -1,4 +1,4 @@
-"""`kafka-configs`: show and change the settings of topics and brokers."""
+"""`kafka-configs`: show and change the settings of topics and brokers, and those of users and clients."""
 
 from __future__ import annotations
 
@@ -6,8 +6,10 @@ import argparse
 import re
 import sys
 from collections.abc import Sequence
+from itertools import zip_longest
 from typing import Final
 
+from klamm.cli.kafka_tools.client_configs import Entities, alter_clients, describe_clients
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect
 from klamm.client.blocking import Client
 from klamm.client.configs import (
@@ -24,79 +26,90 @@ from klamm.client.configs import (
 from klamm.client.topics import list_topics
 from klamm.kproto.errors import KafkaError, ProtocolError
 
-_OPTIONS: Final = {
+_KINDS: Final = ("topic", "client", "user", "broker", "ip")
+"""In the order in which Kafka's tool takes their short options."""
+OPTIONS: Final = {
     **CONNECTION_OPTIONS,
     "describe": (None, "show settings"),
     "alter": (None, "change settings"),
-    "entity-type": ("TYPE...", "topics or brokers"),
-    "entity-name": ("NAME", "the topic, or the id of the broker"),
-    "entity-default": (None, "the default of all brokers"),
-    "topic": ("TOPIC", "short for --entity-type topics --entity-name TOPIC"),
-    "broker": ("ID", "short for --entity-type brokers --entity-name ID"),
-    "broker-defaults": (None, "short for --entity-type brokers --entity-default"),
+    "entity-type": ("TYPE...", "topics, brokers, users, clients or ips; users and clients can be combined"),
+    "entity-name": ("NAME...", "the name for each type, such as the topic or the id of the broker"),
+    "entity-default": (None, "instead of a name: the default of all brokers, users, clients or ips"),
+    **{kind: ("NAME", f"short for --entity-type {kind}s --entity-name NAME") for kind in _KINDS},
+    **{f"{kind}-defaults": (None, f"short for --entity-type {kind}s --entity-default") for kind in _KINDS[1:]},
     "all": (None, "with --describe: all settings, with defaults"),
-    "add-config": ("LIST", "settings to add, as in key=value,key=[value1,value2]"),
+    "add-config": ("LIST", "settings to add, as in key=value,key=[value1,value2] or SCRAM-SHA-512=[password=secret]"),
     "add-config-file": ("FILE", "a properties file with settings to add"),
     "delete-config": ("LIST", "settings to reset, separated by commas"),
     "force": (None, "has no effect"),
 }
-_NOT_SUPPORTED: Final = ("users", "clients", "ips", "client-metrics", "groups", "broker-loggers")
+_RESOURCE_TYPES: Final = {"topics": TOPIC, "brokers": BROKER}
+_NOT_SUPPORTED: Final = ("client-metrics", "groups", "broker-loggers")
 _COMMA: Final = re.compile(r",(?![^\[]*\])")
 """A comma outside brackets."""
 
 
 def run(name: str, arguments: Sequence[str]) -> int:
-    parser = ToolParser(
-        name, "This tool helps to manipulate and describe entity config for a topic or broker.", _OPTIONS
-    )
-    args = parser.parse(arguments)
+    text = "This tool helps to manipulate and describe entity config for a topic, broker, user, client or ip."
+    parser = ToolParser(name, text, OPTIONS)
+    # Names and defaults belong to the types in the order of the command line.
+    args = parser.parse(["--entity-name=" if word == "--entity-default" else word for word in arguments])
     if args.describe == args.alter:
         parser.error("Command must include exactly one action: --describe, --alter")
     try:
-        resource_type, entity = _entity(args)
-        if args.alter:
-            added, deleted = _changes(args)
-            if entity is None:
-                raise ToolError(f"An entity name must be specified with --alter of {_type_name(resource_type)}")
+        entities = _entities(args)
+        kind, entity = next(iter(entities.items()))
+        added, deleted = _changes(args) if args.alter else ({}, [])
         with connect(name, args.bootstrap_server, args.command_config) as client:
-            if args.alter:
-                client.run(
-                    alter_configs(resource_type, entity or "", [*added.items(), *((key, None) for key in deleted)])
-                )
-                print(f"Completed updating {_title(resource_type, entity or '', 'default config for brokers')}.")
+            if args.describe and kind in _RESOURCE_TYPES:
+                _describe(client, kind, entity, show_all=args.all)
+            elif args.describe:
+                describe_clients(client, entities)
+            elif kind in _RESOURCE_TYPES:
+                changes = [*added.items(), *dict.fromkeys(deleted).items()]
+                client.run(alter_configs(_RESOURCE_TYPES[kind], entity or "", changes))
             else:
-                _describe(client, resource_type, entity, show_all=args.all)
+                alter_clients(client, entities, added, deleted)
+        if args.alter:
+            what = f"config for {kind[:-1]} {entity}" if entity else f"default config for {kind} in the cluster"
+            print(f"Completed updating {what}.")
         return 0
     except (KafkaError, OSError, ProtocolError) as error:
-        print(f"Error while executing config command with args '{' '.join(arguments)}'", file=sys.stderr)
+        shown = " ".join(re.sub("(password=).*", r"\1[hidden]", word) for word in arguments)
+        print(f"Error while executing config command with args '{shown}'", file=sys.stderr)
         print(error.message if isinstance(error, KafkaError) else error, file=sys.stderr)
-    except ToolError as error:
+    except ValueError as error:
         print(error, file=sys.stderr)
     return 1
 
 
-def _entity(args: argparse.Namespace) -> tuple[int, str | None]:
-    """Resource type and name: empty for the default of all brokers, None for all resources of the type."""
-    chosen = [(TOPIC, args.topic)] if args.topic is not None else []
-    chosen += [(BROKER, args.broker)] if args.broker is not None else []
-    chosen += [(BROKER, "")] if args.broker_defaults else []
-    for entity_type in args.entity_type:
-        if entity_type in _NOT_SUPPORTED:
-            raise ToolError(f"--entity-type {entity_type} is not supported, only topics and brokers")
-        if entity_type not in ("topics", "brokers"):
-            raise ToolError(f"Invalid entity type {entity_type}, the entity type must be one of topics, brokers")
-        entity = "" if args.entity_default else args.entity_name
-        chosen.append((TOPIC if entity_type == "topics" else BROKER, entity))
-    if not chosen:
+def _entities(args: argparse.Namespace) -> Entities:
+    chosen = [(f"{kind}s", getattr(args, kind)) for kind in _KINDS if getattr(args, kind) is not None]
+    chosen += [(f"{kind}s", "") for kind in _KINDS[1:] if getattr(args, f"{kind}_defaults")]
+    if not chosen and not args.entity_type:
         raise ToolError("At least one entity type must be specified")
-    if len(chosen) > 1:
-        raise ToolError("Only one entity can be specified")
-    ((resource_type, entity),) = chosen
-    if resource_type == BROKER and entity and not entity.isdecimal():
-        raise ToolError(f"The entity name for brokers must be a valid integer broker id, but it is: {entity}")
-    if resource_type == TOPIC and entity == "":
-        raise ToolError("--entity-default requires --entity-type brokers")
-    return resource_type, entity
+    if len(args.entity_name) > len(args.entity_type):
+        raise ToolError("More entity names specified than entity types")
+    chosen += zip_longest(args.entity_type, args.entity_name)
+    known = ", ".join(f"{kind}s" for kind in _KINDS)
+    for kind, entity in chosen:
+        if kind in _NOT_SUPPORTED:
+            raise ToolError(f"--entity-type {kind} is not supported, only {known}")
+        if kind not in known.split(", "):
+            raise ToolError(f"Invalid entity type {kind}, the entity type must be one of {known}")
+        if kind == "brokers" and entity and not entity.isdecimal():
+            raise ToolError(f"The entity name for brokers must be a valid integer broker id, but it is: {entity}")
+        if kind == "topics" and entity == "":
+            raise ToolError("--entity-default must not be specified with topics")
+    if len(chosen) > 1 and sorted(kind for kind, _ in chosen) != ["clients", "users"]:
+        raise ToolError("Only 'users' and 'clients' entity types may be specified together")
+    if args.alter and chosen == [("topics", None)]:
+        raise ToolError("An entity name must be specified with --alter of topics")
+    if args.alter and any(entity is None for _, entity in chosen):
+        raise ToolError(
+            "An entity-name or default entity must be specified with --alter of users, clients, brokers or ips"
+        )
+    return dict(chosen)
 
 
 def _changes(args: argparse.Namespace) -> tuple[dict[str, str], list[str]]:
@@ -123,20 +136,20 @@ def _changes(args: argparse.Namespace) -> tuple[dict[str, str], list[str]]:
     return added, deleted
 
 
-def _describe(client: Client, resource_type: int, entity: str | None, *, show_all: bool) -> None:
+def _describe(client: Client, kind: str, entity: str | None, *, show_all: bool) -> None:
+    resource_type = _RESOURCE_TYPES[kind]
     if resource_type == TOPIC:
         known = sorted(topic.name for topic in client.run(list_topics()))
     else:
         known = [*(str(broker.node_id) for broker in client.metadata().brokers), ""]
     if entity is not None and entity not in known:
-        kind = _type_name(resource_type).removesuffix("s")
-        print(f"The {kind} '{entity}' doesn't exist and doesn't have dynamic config.")
+        print(f"The {kind[:-1]} '{entity}' doesn't exist and doesn't have dynamic config.")
         return
     for name in known if entity is None else [entity]:
         settings = client.run(describe_configs(resource_type, [name], with_synonyms=True)).get(name, [])
         source = TOPIC_SOURCE if resource_type == TOPIC else BROKER_SOURCE if name else BROKER_DEFAULT_SOURCE
         if name:
-            print(f"{'All' if show_all else 'Dynamic'} configs for {_type_name(resource_type)[:-1]} {name} are:")
+            print(f"{'All' if show_all else 'Dynamic'} configs for {kind[:-1]} {name} are:")
         else:
             print("Default configs for brokers in the cluster are:")
         for row in sorted(settings, key=lambda row: str(row.name)):
@@ -151,11 +164,3 @@ def _setting_text(row: Setting) -> str:
 
 def _value(value: str | None) -> str:
     return "null" if value is None else value
-
-
-def _type_name(resource_type: int) -> str:
-    return "topics" if resource_type == TOPIC else "brokers"
-
-
-def _title(resource_type: int, entity: str, default: str) -> str:
-    return f"config for {_type_name(resource_type)[:-1]} {entity}" if entity else f"{default} in the cluster"

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
-from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect, properties
+from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect, properties, topic_pattern
 from klamm.cli.kafka_tools.record_text import RecordText
 from klamm.cli.record_streams import RecordPrinter
 from klamm.client.blocking import Client, failure_text
@@ -18,7 +18,7 @@ from klamm.client.routing import partitions_of
 from klamm.client.topics import list_topics
 from klamm.kproto.errors import KafkaError, ProtocolError
 
-_OPTIONS: Final = {
+OPTIONS: Final = {
     **CONNECTION_OPTIONS,
     "topic": ("TOPIC", "the topic"),
     "include": ("REGEX", "topics that match a regular expression"),
@@ -44,7 +44,7 @@ _OPTIONS: Final = {
 
 def run(name: str, arguments: Sequence[str]) -> int:
     text = "This tool helps to read data from Kafka topics and outputs it to standard output."
-    parser = ToolParser(name, text, _OPTIONS)
+    parser = ToolParser(name, text, OPTIONS)
     args = parser.parse(arguments)
     _check(parser, args)
     printer = None
@@ -60,8 +60,7 @@ def run(name: str, arguments: Sequence[str]) -> int:
 
 
 def _check(parser: ToolParser, args: argparse.Namespace) -> None:
-    if args.bootstrap_server is None:
-        parser.error('Missing required argument "[bootstrap-server]"')
+    parser.require(args, "bootstrap-server")
     if (args.topic is None) is (args.include is None):
         parser.error("Exactly one of the following arguments is required: [topic], [include]")
     if args.offset is not None and args.partition is None:
@@ -113,9 +112,6 @@ def _consumer(client: Client, args: argparse.Namespace) -> Consumer:
 
 
 def _matching(client: Client, pattern: str) -> list[str]:
-    try:
-        matching = re.compile(pattern.replace(",", "|"))
-    except re.error:
-        raise ToolError(f"{pattern} is an invalid regex.") from None
+    matching = topic_pattern(pattern)
     names = [topic.name for topic in client.run(list_topics()) if not topic.is_internal]
     return sorted(name for name in names if matching.fullmatch(name))

@@ -23,7 +23,7 @@ _WITHOUT_EFFECT: Final = (
     "metadata-expiry-ms", "request-timeout-ms", "retry-backoff-ms", "socket-buffer-size",
 )  # fmt: skip
 """Options for the buffers and retries of Kafka's producer."""
-_OPTIONS: Final = {
+OPTIONS: Final = {
     **CONNECTION_OPTIONS,
     "topic": ("TOPIC", "the topic"),
     "compression-codec": ("[CODEC]", "none, gzip (default), snappy, lz4 or zstd"),
@@ -103,13 +103,11 @@ class LineFormat:
 
 def run(name: str, arguments: Sequence[str]) -> int:
     text = "This tool helps to read data from standard input and publish it to Kafka."
-    parser = ToolParser(name, text, _OPTIONS)
+    parser = ToolParser(name, text, OPTIONS)
     args = parser.parse(arguments)
     args.bootstrap_server = args.bootstrap_server or args.broker_list
     args.command_config = args.command_config or getattr(args, "producer.config")
-    for option in ("bootstrap_server", "topic"):
-        if getattr(args, option) is None:
-            parser.error(f'Missing required argument "[{option.replace("_", "-")}]"')
+    parser.require(args, "bootstrap-server", "topic")
     try:
         form = LineFormat.of(properties(args.reader_property + args.property, args.reader_config))
         acks, compression = _settings(args)

@@ -1,13 +1,14 @@
-"""`kafka-consumer-groups`: list, describe and delete consumer groups."""
+"""`kafka-consumer-groups`: list, describe and delete consumer groups, and change their offsets."""
 
 from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
-from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect
+from klamm.cli.kafka_tools.group_offsets import SCENARIOS, delete_offsets, reset_offsets
+from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect, is_given
 from klamm.client.blocking import Client, ConnectionFailed
 from klamm.client.groups import (
     CLASSIC,
@@ -22,7 +23,7 @@ from klamm.client.groups import (
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
 
-_OPTIONS: Final = {
+OPTIONS: Final = {
     **CONNECTION_OPTIONS,
     "list": (None, "list the groups"),
     "describe": (None, "show offsets and lag, --members or --state of groups"),
@@ -37,10 +38,15 @@ _OPTIONS: Final = {
     ),
     "type": ("[TYPES]", "with --list: types, or only groups of these types"),
     "timeout": ("MS", "has no effect"),
-    "reset-offsets": (None, "not supported"),
-    "delete-offsets": (None, "not supported"),
+    "reset-offsets": (None, "move the offsets of groups without members; only shows them without --execute"),
+    "delete-offsets": (None, "delete the offsets of a group in topics"),
+    "topic": ("TOPIC[:N,N]...", "with these two: a topic, or some of its partitions; can be repeated"),
+    "all-topics": (None, "with --reset-offsets: all partitions in which the group has offsets"),
+    **SCENARIOS,
+    "dry-run": (None, "only show the new offsets"),
+    "execute": (None, "commit the new offsets"),
+    "export": (None, "print the new offsets as CSV"),
 }
-_ACTIONS: Final = ("list", "describe", "delete")
 _STATES: Final = (
     "Stable", "PreparingRebalance", "Assigning", "Reconciling", "Dead", "Empty", "CompletingRebalance",
 )  # fmt: skip
@@ -48,21 +54,14 @@ _TYPES: Final = ("Classic", "Consumer")
 
 
 def run(name: str, arguments: Sequence[str]) -> int:
-    parser = ToolParser(name, "This tool helps to list, describe, and delete consumer groups.", _OPTIONS)
+    parser = ToolParser(
+        name, "This tool helps to list, describe and delete consumer groups, and to reset their offsets.", OPTIONS
+    )
     args = parser.parse(arguments)
-    for option in ("reset-offsets", "delete-offsets"):
-        if getattr(args, option.replace("-", "_")):
-            parser.error(f"--{option} is not supported")
-    chosen = [action for action in _ACTIONS if getattr(args, action)]
-    if len(chosen) != 1:
-        parser.error("Command must include exactly one action: --list, --describe, --delete")
-    if args.bootstrap_server is None:
-        parser.error('Missing required argument "[bootstrap-server]"')
-    if chosen != ["list"] and not args.group and not args.all_groups:
-        parser.error(f"Option [{chosen[0]}] takes one of these options: [group], [all-groups]")
+    action = _checked_action(parser, args)
     try:
         with connect(name, args.bootstrap_server, args.command_config) as client:
-            _RUN[chosen[0]](client, args)
+            _RUN[action](client, args)
     except ToolError as error:
         print(error, file=sys.stderr)
         return 1
@@ -70,6 +69,34 @@ def run(name: str, arguments: Sequence[str]) -> int:
         reason = error.message if isinstance(error, KafkaError) else error
         print(f"\nError: Executing consumer group command failed due to {reason}")
     return 0
+
+
+def _checked_action(parser: ToolParser, args: argparse.Namespace) -> str:
+    chosen = [action for action in _RUN if is_given(args, action)]
+    if len(chosen) != 1:
+        parser.error(f"Command must include exactly one action: {', '.join(f'--{action}' for action in _RUN)}")
+    (action,) = chosen
+    parser.require(args, "bootstrap-server")
+    if action == "delete-offsets" and not (args.group and args.topic):
+        parser.error("Option [delete-offsets] takes the following options: [group], [topic]")
+    if action != "list" and not args.group and not args.all_groups:
+        parser.error(f"Option [{action}] takes one of these options: [group], [all-groups]")
+    if args.delete and args.topic:
+        parser.error("The consumer does not support topic-specific offset deletion from a consumer group.")
+    parser.exclude(args, "topic", ("list", "describe"))
+    for scenario in SCENARIOS:
+        parser.exclude(args, scenario, {*SCENARIOS, *_RUN} - {"reset-offsets"})
+    if action == "reset-offsets":
+        if args.dry_run and args.execute:
+            parser.error("Option [reset-offsets] only accepts one of [execute] and [dry-run]")
+        if not any(getattr(args, scenario.replace("-", "_")) for scenario in SCENARIOS):
+            names = ", ".join(f"[{scenario}]" for scenario in SCENARIOS)
+            parser.error(f"Option '[reset-offsets]' requires one of the following scenarios: [{names}]")
+        if not args.dry_run and not args.execute:
+            print("WARN: No action will be performed as the --execute option is missing.", file=sys.stderr)
+    else:
+        parser.exclude(args, action, ("dry-run",))
+    return action
 
 
 def _list(client: Client, args: argparse.Namespace) -> None:
@@ -182,4 +209,10 @@ def _names(client: Client, args: argparse.Namespace) -> list[str]:
     return [group.group_id for group in _listed(client)] if args.all_groups else list(dict.fromkeys(args.group))
 
 
-_RUN: Final = {"list": _list, "describe": _describe, "delete": _delete}
+_RUN: Final[dict[str, Callable[[Client, argparse.Namespace], None]]] = {
+    "list": _list,
+    "describe": _describe,
+    "delete": _delete,
+    "reset-offsets": lambda client, args: reset_offsets(client, args, _names(client, args)),
+    "delete-offsets": delete_offsets,
+}

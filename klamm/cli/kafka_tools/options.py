@@ -10,7 +10,7 @@ import argparse
 import re
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from klamm.cli.client_access import access_from, read_settings
@@ -75,11 +75,48 @@ class ToolParser(argparse.ArgumentParser):
             self.error(self.description or "")
         return args
 
+    def require(self, args: argparse.Namespace, *options: str) -> None:
+        for option in options:
+            if not is_given(args, option):
+                self.error(f'Missing required argument "[{option}]"')
+
+    def exclude(self, args: argparse.Namespace, option: str, others: Iterable[str]) -> None:
+        """Refuse `option` together with one of `others`."""
+        for other in sorted(others) if is_given(args, option) else ():
+            if other != option and is_given(args, other):
+                self.error(f'Option "[{option}]" can\'t be used with option "[{other}]"')
+
     def error(self, message: str) -> NoReturn:
         message = re.sub("^argument --(.*): expected one argument$", r"Option \1 requires an argument", message)
         print(message, file=sys.stderr)
         self.print_help(sys.stderr)
         sys.exit(1)
+
+
+def is_given(args: argparse.Namespace, option: str) -> bool:
+    return getattr(args, option.replace("-", "_")) not in (None, False, [])
+
+
+def integer(text: str, option: str, bits: int = 64) -> int:
+    """The value of an option. Raises ToolError."""
+    if not re.fullmatch("[-+]?[0-9]{1,19}", text) or int(text).bit_length() >= bits:
+        raise ToolError(f"Cannot parse argument '{text}' of option {option}")
+    return int(text)
+
+
+def principal(text: str) -> str:
+    """Raises ToolError."""
+    if ":" not in text:
+        raise ToolError(f"expected a string in format principalType:principalName but got {text}")
+    return text.strip()
+
+
+def topic_pattern(text: str) -> re.Pattern[str]:
+    """Kafka also accepts a list with commas, and quotes that a shell left in place. Raises ToolError."""
+    try:
+        return re.compile(text.replace(" ", "").strip("\"'").replace(",", "|"))
+    except re.error:
+        raise ToolError(f"{text} is an invalid regex.") from None
 
 
 CONNECTION_OPTIONS: Final[Mapping[str, tuple[str | None, str]]] = {

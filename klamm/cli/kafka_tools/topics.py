@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 import argparse
-import re
 import sys
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, InvalidArgument, ToolError, ToolParser, connect
+from klamm.cli.kafka_tools.options import (
+    CONNECTION_OPTIONS,
+    InvalidArgument,
+    ToolError,
+    ToolParser,
+    connect,
+    integer,
+    is_given,
+    topic_pattern,
+)
 from klamm.client.blocking import Client
 from klamm.client.configs import DEFAULT_SOURCE, TOPIC, describe_configs
 from klamm.client.topics import (
@@ -24,7 +32,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
 
 _ACTIONS: Final = ("list", "describe", "create", "alter", "delete")
-_OPTIONS: Final = {
+OPTIONS: Final = {
     **CONNECTION_OPTIONS,
     "list": (None, "list the topics"),
     "describe": (None, "describe topics and their partitions"),
@@ -69,7 +77,7 @@ _ONLY_WITH: Final = {
 
 
 def run(name: str, arguments: Sequence[str]) -> int:
-    parser = ToolParser(name, "This tool helps to create, delete, describe, or change a topic.", _OPTIONS)
+    parser = ToolParser(name, "This tool helps to create, delete, describe, or change a topic.", OPTIONS)
     args = parser.parse(arguments)
     action = _checked_action(parser, args)
     try:
@@ -93,16 +101,11 @@ def _checked_action(parser: ToolParser, args: argparse.Namespace) -> str:
         parser.error("Command must include exactly one action: --list, --describe, --create, --alter or --delete")
     (action,) = chosen
     for option, actions in _ONLY_WITH.items():
-        if getattr(args, option.replace("-", "_")) and action not in actions:
-            parser.error(f'Option "[{option}]" can\'t be used with option "[{action}]"')
-    if action in ("create", "alter", "delete") and args.topic is None:
-        parser.error('Missing required argument "[topic]"')
-    if action == "alter" and args.partitions is None:
-        parser.error('Missing required argument "[partitions]"')
-    if action == "create" and args.replica_assignment is not None:
-        for option in ("partitions", "replication-factor"):
-            if getattr(args, option.replace("-", "_")) is not None:
-                parser.error(f'Option "[replica-assignment]" can\'t be used with option "[{option}]"')
+        parser.exclude(args, option, set(_ACTIONS) - set(actions))
+    if action in ("create", "alter", "delete"):
+        parser.require(args, "topic", *["partitions"] * (action == "alter"))
+    if action == "create":
+        parser.exclude(args, "replica-assignment", ("partitions", "replication-factor"))
     return action
 
 
@@ -155,7 +158,7 @@ def _describe(client: Client, args: argparse.Namespace) -> None:
     except KafkaError as error:
         if error.code != errors.UNSUPPORTED_VERSION:
             raise
-    has_filter = any(getattr(args, option.replace("-", "_")) for option in _FILTERS)
+    has_filter = any(is_given(args, option) for option in _FILTERS)
     for topic in topics:
         rows = settings.get(topic.name, [])
         changed = [f"{row.name}={row.value}" for row in rows if row.config_source != DEFAULT_SOURCE]
@@ -220,11 +223,7 @@ def _matching(client: Client, args: argparse.Namespace, *, is_required: bool = T
         selected = [topic for topic in topics if topic.topic_id == args.topic_id]
         what = f"TopicId '{args.topic_id}'"
     elif args.topic is not None:
-        # Kafka accepts a list with commas, and quotes that a shell left in place.
-        try:
-            pattern = re.compile(args.topic.replace(" ", "").strip("\"'").replace(",", "|"))
-        except re.error:
-            raise ToolError(f"{args.topic} is an invalid regex.") from None
+        pattern = topic_pattern(args.topic)
         selected = [topic for topic in topics if pattern.fullmatch(topic.name)]
         what = f"Topic '{args.topic}'"
     else:
@@ -238,10 +237,7 @@ def _number(args: argparse.Namespace, option: str, message: str, largest: int = 
     text = getattr(args, option.replace("-", "_"))
     if text is None:
         return -1
-    try:
-        value = int(text)
-    except ValueError:
-        raise ToolError(f"Cannot parse argument '{text}' of option {option}") from None
+    value = integer(text, option)
     if not 0 < value <= largest:
         raise ToolError(message)
     return value

@@ -1,0 +1,122 @@
+"""`klamm consume`: prints the records of topics."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import sys
+from collections.abc import Callable
+from typing import Final
+
+from klamm.cli.commands.parts import EXIT_STATUS, POSITIONS, add_command, count, not_empty, partition_numbers, position
+from klamm.cli.commands.parts import run as run
+from klamm.cli.commands.produce import separator
+from klamm.cli.commands.record_json import to_json
+from klamm.cli.connecting import plain, seconds
+from klamm.cli.progress import file_size, progress_bar
+from klamm.cli.record_streams import RecordPrinter
+from klamm.client.blocking import Client
+from klamm.client.consumer import Consumer
+from klamm.client.offsets import Position
+from klamm.client.reading import Consumed
+
+_EPILOG: Final = f"""\
+It prints each value and a line end; null is an empty line. On a terminal, control characters are escaped. A group
+continues at its offsets, and commits only what was printed. Ctrl-C and a closed pipe end it.
+
+{EXIT_STATUS}
+
+examples:
+  klamm consume orders                                    new records, as they come
+  klamm consume orders --exit                             all records up to the present end
+  klamm consume orders --offset -10 --partition 0 --json
+  klamm consume orders --offset 15m --format '%p/%o %k=%v\\n'
+  klamm consume orders --group shop --from-beginning --max-messages 1"""
+_FIELDS: Final[dict[bytes, Callable[[Consumed], bytes | None]]] = {
+    b"%t": lambda one: one.partition[0].encode(),
+    b"%p": lambda one: b"%d" % one.partition[1],
+    b"%o": lambda one: b"%d" % one.record.offset,
+    b"%T": lambda one: b"%d" % one.record.timestamp,
+    b"%k": lambda one: one.record.key,
+    b"%v": lambda one: one.record.value,
+    b"%s": lambda one: one.record.value,  # kcat's letter
+    b"%h": lambda one: b",".join(b"%s=%s" % (name.encode(), value or b"") for name, value in one.record.headers),
+}
+_ESCAPES: Final = {b"%%": b"%", b"\\n": b"\n", b"\\r": b"\r", b"\\t": b"\t", b"\\\\": b"\\"}
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.epilog = _EPILOG
+    parser.add_argument("topics", metavar="TOPIC", nargs="+", help="name of a topic")
+    add_command(parser, _consume, "print each record as a line of JSON, with all its parts")
+    start = parser.add_mutually_exclusive_group()
+    start.add_argument(
+        "-o", "--offset", type=position, metavar="POSITION",
+        help=f"where to begin (default: end; with --exit: start); -N is N records before the end\n{POSITIONS}",
+    )  # fmt: skip
+    start.add_argument(
+        "--from-beginning", dest="offset", action="store_const", const=Position("earliest"), help="--offset start"
+    )
+    share = parser.add_mutually_exclusive_group()
+    share.add_argument(
+        "-g", "--group", type=not_empty, help="read as a member of this group, which continues at its offsets"
+    )
+    share.add_argument(
+        "-p", "--partition", "--partitions", type=partition_numbers, action="extend", default=[], metavar="N,N",
+        help="(default: all)",
+    )  # fmt: skip
+    parser.add_argument("-n", "--max-messages", "--num", type=count, metavar="N", help="end after N records")
+    parser.add_argument("-e", "--exit", action="store_true", help="end at the present end, instead of waiting")
+    parser.add_argument("--idle", type=seconds, metavar="SECONDS", help="end when no record comes for so long")
+    parser.add_argument(
+        "--isolation-level", choices=("read_committed", "read_uncommitted"), default="read_committed",
+        help="read_uncommitted also prints aborted and open transactions (default: read_committed)",
+    )  # fmt: skip
+    form = parser.add_mutually_exclusive_group()
+    form.add_argument("-K", "--key-separator", type=separator, metavar="TEXT", help="print KEY, TEXT and VALUE")
+    form.add_argument(
+        "-f", "--format", type=_format,
+        help="%%t topic, %%p partition, %%o offset, %%T timestamp, %%k key, %%v value, %%h headers, \\n, \\t",
+    )  # fmt: skip
+
+
+def _format(text: str) -> list[bytes]:
+    """The fields, and the texts between them."""
+    parts = re.split(rb"(%.?|\\[nrt\\])", os.fsencode(text), flags=re.DOTALL)
+    for part in parts[1::2]:
+        if part not in _FIELDS and part not in _ESCAPES:
+            raise argparse.ArgumentTypeError(f"{os.fsdecode(part)!r} is no field; %% is a percent sign")
+    return [_ESCAPES.get(part, part) for part in parts if part]
+
+
+def _consume(client: Client, args: argparse.Namespace) -> int:
+    if args.json and (args.format or args.key_separator):
+        raise ValueError("--json excludes --format and --key-separator")
+    start = args.offset or Position("earliest" if args.exit else "latest")
+    if start.kind == "shift" and start.value > 0:
+        raise ValueError(f"--offset +{start.value} is after the end: leave out the plus for an offset")
+    is_committed = args.isolation_level == "read_committed"
+    consumer = Consumer(
+        args.topics, start, group_id=args.group, indexes=args.partition, is_committed=is_committed, has_end=args.exit
+    )
+    printer = RecordPrinter(_text(args), args.max_messages, args.idle)
+    # A bar would get in the way of what a pipe's reader prints.
+    is_to_file = file_size(sys.stdout) is not None
+    try:
+        with progress_bar("consuming", args.max_messages, is_to_file, unit="records", is_delayed=True) as progress:
+            return printer.run(client, consumer, progress)
+    except BrokenPipeError:
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python flushes it once more at the end
+        return 0
+
+
+def _text(args: argparse.Namespace) -> Callable[[Consumed], bytes]:
+    def for_terminal(data: bytes) -> bytes:
+        return plain(data.decode(errors="backslashreplace")).encode()
+
+    shown: Callable[[bytes], bytes] = for_terminal if sys.stdout.isatty() else bytes
+    if args.json:
+        return lambda one: shown(to_json(one).encode()) + b"\n"
+    parts = args.format or [*([b"%k", args.key_separator] if args.key_separator else ()), b"%v", b"\n"]
+    return lambda one: b"".join([shown(_FIELDS[part](one) or b"") if part in _FIELDS else part for part in parts])

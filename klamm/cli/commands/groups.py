@@ -1,0 +1,159 @@
+"""`klamm groups`: list, describe, move and delete groups of all types."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from klamm.cli.commands.parts import (
+    POSITIONS,
+    Row,
+    amount,
+    for_each,
+    not_empty,
+    position,
+    print_table,
+    show,
+    subcommands,
+    topic_and_partitions,
+)
+from klamm.cli.commands.parts import run as run
+from klamm.cli.connecting import plain
+from klamm.client import groups
+from klamm.client.blocking import Client
+from klamm.client.routing import partitions_of
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+
+_EXAMPLES = """\
+  klamm groups list
+  klamm groups describe shop
+  klamm groups describe shop --json | jq '.[].lag'
+  klamm groups seek shop --to start
+  klamm groups seek shop --to 2h --topic orders:0,1 --dry-run
+  klamm groups delete shop"""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add = subcommands(parser, _EXAMPLES)
+    add("list ls", _list, "list the groups with their types and states")
+    describe = add("describe", _describe, "show the members of groups, and their offsets and lag in each partition")
+    describe.add_argument("groups", metavar="GROUP", nargs="*", help="id of a group (default: all)")
+    seek = add("seek", _seek, "move the offsets of a group without members")
+    seek.add_argument("group", metavar="GROUP", type=not_empty, help="id of a group; with --topic it can be new")
+    seek.add_argument(
+        "--to", type=position, required=True, metavar="POSITION", help=f"{POSITIONS}; +N or -N from the group's offset"
+    )
+    seek.add_argument(
+        "-t", "--topic", "--topics", type=topic_and_partitions, action="append", default=[], metavar="TOPIC[:N,N]",
+        help="a topic, or some of its partitions; can be repeated (default: where the group has offsets)",
+    )  # fmt: skip
+    seek.add_argument("--dry-run", action="store_true", help="only show the new offsets")
+    forget = add("delete-offsets offset-delete", _delete_offsets, "delete the offsets of a group in topics")
+    forget.add_argument("group", metavar="GROUP", help="id of a group")
+    forget.add_argument("-t", "--topic", action="append", required=True, help="a topic; can be repeated")
+    delete = add("delete", _delete, "delete groups without members, and their offsets")
+    delete.add_argument("groups", metavar="GROUP", nargs="+", help="id of a group")
+
+
+def _list(client: Client, args: argparse.Namespace) -> None:
+    show(
+        args,
+        [{"group": one.group_id, "type": one.type, "state": one.state} for one in client.run(groups.list_groups())],
+    )
+
+
+def _describe(client: Client, args: argparse.Namespace) -> int:
+    names = args.groups or [group.group_id for group in client.run(groups.list_groups())]
+    rows, status = for_each(names, lambda name: _description(client, name))
+    if args.json:
+        show(args, rows)
+        return status
+    for row in rows:
+        members = amount(len(row["members"]), "member")
+        print(plain(f"{row['group']}: {row['type']} group, {row['state']}, {members}, lag {row['lag']}"))
+        print_table([member | {"partitions": len(member["partitions"])} for member in row["members"]], "  ")
+        print_table(row["partitions"], "  ")
+    return status
+
+
+def _description(client: Client, group_id: str) -> Row:
+    group = client.run(groups.describe_group(group_id))
+    members = [
+        {
+            "member": member.member_id,
+            "instance": member.instance_id,
+            "client": member.client_id,
+            "host": member.host.removeprefix("/"),
+            "partitions": [{"topic": name, "partition": index} for name, index in sorted(member.partitions)],
+        }
+        for member in sorted(group.members, key=lambda member: member.member_id)
+    ]
+    partitions: list[Row] = [
+        {
+            "topic": one.partition[0],
+            "partition": one.partition[1],
+            "offset": one.committed and one.committed.offset,
+            "end_offset": one.end,
+            "lag": one.lag,
+            "member": one.member and one.member.member_id,
+        }
+        for one in client.run(groups.group_lag(group))
+    ]
+    row = {"group": group_id, "type": group.type, "state": group.state, "assignor": group.assignor}
+    lag = sum(max(one["lag"] or 0, 0) for one in partitions)
+    return {**row, "coordinator": group.coordinator, "lag": lag, "members": members, "partitions": partitions}
+
+
+def _seek(client: Client, args: argparse.Namespace) -> None:
+    partitions = [one for name, indexes in args.topic for one in client.run(partitions_of([name], indexes))]
+    if not partitions:
+        group = client.run(groups.describe_group(args.group))
+        partitions = list(client.run(groups.committed_offsets(args.group, group.type)))
+    if not partitions:
+        raise ValueError(f"group {args.group} has no offsets: name a topic with --topic")
+    with _naming_members():
+        moved = client.run(
+            groups.reset_offsets(args.group, dict.fromkeys(partitions, args.to), is_preview=args.dry_run)
+        )
+    columns = ("topic", "partition", "before", "after")
+    show(args, [dict(zip(columns, (*one, *moved[one]), strict=True)) for one in sorted(moved)])
+
+
+def _delete_offsets(client: Client, args: argparse.Namespace) -> int:
+    group = client.run(groups.describe_group(args.group))
+    known = {name for name, _ in client.run(groups.committed_offsets(args.group, group.type))}
+
+    def forget(name: str) -> Row:
+        if name not in known:
+            raise KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION, f"group {args.group} has no offsets in this topic")
+        with _naming_members():
+            client.run(groups.forget_topic(group, name))
+        return {"group": args.group, "topic": name}
+
+    rows, status = for_each(args.topic, forget)
+    show(args, rows, "{group}: offsets in {topic} deleted")
+    return status
+
+
+def _delete(client: Client, args: argparse.Namespace) -> int:
+    def delete(group_id: str) -> Row:
+        with _naming_members():
+            client.run(groups.delete_group(group_id))
+        return {"group": group_id}
+
+    rows, status = for_each(args.groups, delete)
+    show(args, rows, "{group}: deleted")
+    return status
+
+
+@contextmanager
+def _naming_members() -> Iterator[None]:
+    """Kafka's messages, such as that of UNKNOWN_MEMBER_ID, do not name the cause."""
+    try:
+        yield
+    except KafkaError as error:
+        if error.code not in groups.HAS_MEMBERS:
+            raise
+        raise KafkaError(errors.NON_EMPTY_GROUP, "the group has members: stop them first") from None

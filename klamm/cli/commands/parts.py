@@ -1,0 +1,155 @@
+"""What these commands share: subcommands, the types of their arguments, and tables."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.cli.connecting import add_server_argument, plain, report, run_connected, seconds
+from klamm.client.blocking import Client, ConnectionFailed
+from klamm.client.offsets import Position
+from klamm.kproto.errors import KafkaError
+
+if TYPE_CHECKING:
+    Command = Callable[[Client, argparse.Namespace], int | None]
+
+Row = dict[str, Any]
+
+EXIT_STATUS: Final = "exit status: 0 done, 1 the cluster refused it, 2 invalid arguments or no broker responds"
+POSITIONS: Final = (
+    "start, end, an offset, a time (2026-12-24T18:00Z, or @ and ms since 1970), or an age (30s, 5m, 2h, 7d)"
+)
+_UNITS_MS: Final = {"s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
+
+
+def add_command(parser: argparse.ArgumentParser, function: Command, json_help: str = "print JSON") -> None:
+    """Let a parser run `function` on a cluster."""
+    parser.set_defaults(function=function)
+    add_server_argument(parser)
+    parser.add_argument("--json", action="store_true", help=json_help)
+    parser.add_argument(
+        "--timeout", type=seconds, default=30.0, metavar="SECONDS", help="how long to wait for a response (default: 30)"
+    )
+
+
+def subcommands(parser: argparse.ArgumentParser, examples: str) -> Callable[..., argparse.ArgumentParser]:
+    """Returns a function that adds a subcommand: its names, separated by spaces, its function, and its help text."""
+    parser.epilog = f"{EXIT_STATUS}\n\nexamples:\n{examples}"
+    commands = parser.add_subparsers(metavar="COMMAND", required=True)
+
+    def add(names: str, function: Command, text: str) -> argparse.ArgumentParser:
+        name, *aliases = names.split()
+        sub = commands.add_parser(name, aliases=aliases, help=text, description=f"{text[0].upper()}{text[1:]}.")
+        add_command(sub, function)
+        return sub
+
+    return add
+
+
+def run(args: argparse.Namespace) -> int:
+    return run_connected(args, args.function)
+
+
+def for_each(names: Iterable[str], action: Callable[[str], Row]) -> tuple[list[Row], int]:
+    """The rows of the names for which the cluster accepts the action, and the exit status. Reports the others."""
+    rows, status = [], 0
+    for name in dict.fromkeys(names):
+        try:
+            rows.append(action(name))
+        except ConnectionFailed:
+            raise
+        except KafkaError as error:
+            status = report(f"{name}: {error}")
+    return rows, status
+
+
+# -- arguments
+
+
+def not_empty(text: str) -> str:
+    if not text:
+        raise argparse.ArgumentTypeError("must not be empty")
+    return text
+
+
+def count(text: str) -> int:
+    if not re.fullmatch("[0-9]{1,10}", text) or not 0 < int(text) < 1 << 31:
+        raise argparse.ArgumentTypeError(f"must be a number from 1, not {text!r}")
+    return int(text)
+
+
+def partition_numbers(text: str) -> list[int]:
+    if not re.fullmatch("[0-9]{1,9}(,[0-9]{1,9})*", text):
+        raise argparse.ArgumentTypeError(f"must be numbers of partitions, such as 0 or 0,2, not {text!r}")
+    return [int(number) for number in text.split(",")]
+
+
+def topic_and_partitions(text: str) -> tuple[str, list[int]]:
+    """`orders`, or `orders:0,2`."""
+    name, colon, numbers = text.partition(":")
+    return name, partition_numbers(numbers) if colon else []
+
+
+def setting(text: str) -> tuple[str, str]:
+    key, equals, value = text.partition("=")
+    if not equals or not key.strip():
+        raise argparse.ArgumentTypeError(f"must have the form KEY=VALUE, not {text!r}")
+    return key.strip(), value.strip()
+
+
+def position(text: str) -> Position:
+    """One of POSITIONS, or a shift such as -10. A time without a zone is in UTC."""
+    if text in ("start", "earliest", "beginning"):
+        return Position("earliest")
+    if text in ("end", "latest"):
+        return Position("latest")
+    if number := re.fullmatch("([-+@]?)([0-9]{1,18})", text):
+        if number[1] == "@":
+            return Position("time", int(number[2]))
+        return Position("shift" if number[1] else "offset", int(text))
+    if age := re.fullmatch("([0-9]{1,9})([smhd])", text):
+        return Position("time", time.time_ns() // 1_000_000 - int(age[1]) * _UNITS_MS[age[2]])
+    try:
+        moment = datetime.fromisoformat(text)
+        return Position("time", round((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp() * 1000))
+    except (ValueError, OverflowError):
+        raise argparse.ArgumentTypeError(f"must be {POSITIONS}, not {text!r}") from None
+
+
+# -- output
+
+
+def show(args: argparse.Namespace, rows: Sequence[Row], line: str | None = None) -> None:
+    """Print rows as JSON; otherwise each in the format `line`, or as a table."""
+    if args.json:
+        print(json.dumps(rows, indent=1))
+    elif line is None:
+        print_table(rows)
+    else:
+        for row in rows:
+            print(plain(line.format_map(row)))
+
+
+def print_table(rows: Sequence[Mapping[str, Any]], indent: str = "") -> None:
+    """The keys are the titles. Prints nothing without rows."""
+    if not rows:
+        return
+    lines = [[key.replace("_", " ") for key in rows[0]], *([_cell(value) for value in row.values()] for row in rows)]
+    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+    for line in lines:
+        print(indent + "  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip())
+
+
+def _cell(value: Any) -> str:
+    if isinstance(value, list):
+        return ",".join(map(_cell, value))
+    return "-" if value is None or value == "" else plain(str(value))
+
+
+def amount(number: int, noun: str) -> str:
+    return f"{number} {noun}{'s'[: number != 1]}"

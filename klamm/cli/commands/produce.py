@@ -1,0 +1,157 @@
+"""`klamm produce`: a record for each line of the standard input."""
+
+from __future__ import annotations
+
+import argparse
+import codecs
+import json
+import os
+import random
+import re
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from itertools import chain
+from typing import Final
+
+from klamm.cli.commands.parts import EXIT_STATUS, add_command, amount, not_empty, partition_numbers
+from klamm.cli.commands.parts import run as run
+from klamm.cli.commands.record_json import from_json
+from klamm.cli.connecting import report
+from klamm.cli.progress import file_size, progress_bar
+from klamm.cli.record_streams import input_chunks, produce_lines, split_lines
+from klamm.client.blocking import Client
+from klamm.client.configs import BROKER, describe_configs
+from klamm.client.producing import NewRecord, Producer
+from klamm.client.routing import NoSuchPartition, find_topic
+from klamm.kproto.compression import NAMES
+from klamm.kproto.errors import KafkaError
+
+_EPILOG: Final = f"""\
+A line is sent as it is, without its end. With --json a line is a record as `klamm consume --json` prints it; only
+"value" is required. The first invalid line or refused record ends the command.
+
+{EXIT_STATUS}
+
+examples:
+  echo hello | klamm produce orders
+  klamm produce orders --key-separator : --header source=import < orders.txt
+  echo '{{"key": "a", "value": null}}' | klamm produce orders --json
+  klamm consume orders --exit --json | klamm produce copy --json -b other:9092"""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.epilog = _EPILOG
+    parser.add_argument("topic", metavar="TOPIC", help="name of the topic")
+    add_command(parser, _produce, "read lines of JSON, and print the result as JSON")
+    keys = parser.add_mutually_exclusive_group()
+    keys.add_argument("-k", "--key", type=os.fsencode, help="the key of all records")
+    keys.add_argument("-K", "--key-separator", type=separator, metavar="TEXT", help="lines are KEY, TEXT and VALUE")
+    parser.add_argument(
+        "-H", "--header", type=_header, action="append", default=[], metavar="NAME=VALUE", help="can be repeated"
+    )
+    parser.add_argument("-p", "--partition", type=_partition, metavar="N", help="(default: that of the key, or any)")
+    parser.add_argument("-Z", "--tombstone", action="store_true", help="send empty values as null")
+    parser.add_argument("-z", "--compression", choices=NAMES, default="none", help="(default: none)")
+    parser.add_argument("--acks", choices=("all", "-1", "1"), default="all", help="1 waits only for the leader")
+
+
+def separator(text: str) -> bytes:
+    """Shells make it hard to type a tab."""
+    return os.fsencode(not_empty(text).replace("\\t", "\t"))
+
+
+def _header(text: str) -> tuple[str, bytes]:
+    parts = re.fullmatch("([^=]+)=(.*)", text, re.DOTALL) or re.fullmatch("([^:]+):(.*)", text, re.DOTALL)
+    if parts is None:
+        raise argparse.ArgumentTypeError(f"must have the form NAME=VALUE, not {text!r}")
+    return parts[1], os.fsencode(parts[2])
+
+
+def _partition(text: str) -> int:
+    if "," in text:
+        raise argparse.ArgumentTypeError(f"must be one partition, not {text!r}")
+    return partition_numbers(text)[0]
+
+
+def _produce(client: Client, args: argparse.Namespace) -> None:
+    if args.json and args.key_separator:
+        raise ValueError("--key-separator and --json exclude each other")
+    count = _partition_count(client, args.topic)
+    if args.partition is not None and args.partition >= count:
+        raise NoSuchPartition(args.topic, args.partition)
+    acks = 1 if args.acks == "1" else -1
+    producer = Producer(args.topic, random.getrandbits(31), acks=acks, compression=NAMES.index(args.compression))
+    if acks == -1:
+        client.run(producer.make_idempotent())
+    ranges: dict[int, dict[str, int]] = {}
+    total = 0
+    with progress_bar("producing", file_size(sys.stdin), not sys.stdin.isatty(), is_delayed=True) as progress:
+        for index, offset, _ in produce_lines(client, producer, split_lines(_input(progress)), _parser(args, count)):
+            ranges.setdefault(index, {"partition": index, "first_offset": offset})["last_offset"] = offset
+            total += 1
+    result = {"topic": args.topic, "records": total, "partitions": [ranges[index] for index in sorted(ranges)]}
+    print(json.dumps(result) if args.json else f"{args.topic}: {amount(total, 'record')} produced")
+
+
+def _partition_count(client: Client, name: str) -> int:
+    """Has the broker create a missing topic. It does not say if it never will, so that is looked up first."""
+    try:
+        return len(client.run(find_topic(name)).leaders)
+    except NoSuchPartition:
+        settings = []
+        with suppress(KafkaError):  # the user may not be allowed to read them
+            broker = str(client.metadata().brokers[0].node_id)
+            settings = client.run(describe_configs(BROKER, [broker]))[broker]
+        if any((row.name, row.value) == ("auto.create.topics.enable", "false") for row in settings):
+            raise
+    return len(client.run(find_topic(name, is_creating=True)).leaders)
+
+
+def _input(progress: Callable[[int], None] | None) -> Iterator[bytes]:
+    """The standard input without a byte-order mark. UTF-16 with one, as PowerShell writes it, becomes UTF-8."""
+    chunks = input_chunks()
+    first = next(chunks, b"")
+    decoder = (
+        codecs.getincrementaldecoder("utf-16")() if first[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE) else None
+    )
+    for chunk in chain([first.removeprefix(codecs.BOM_UTF8)], chunks):
+        if progress is not None:
+            progress(len(chunk))
+        yield chunk if decoder is None else decoder.decode(chunk).encode()
+    if decoder is not None:
+        decoder.decode(b"", final=True)
+
+
+def _parser(args: argparse.Namespace, partition_count: int) -> Callable[[bytes, int], NewRecord | None]:
+    missing: set[int] = set()
+
+    def parse(line: bytes, number: int) -> NewRecord | None:
+        record = NewRecord(None, None, line)
+        if args.key_separator:
+            key, separator, value = line.partition(args.key_separator)
+            if not separator:
+                raise ValueError(f"line {number} has no key separator {os.fsdecode(args.key_separator)!r}")
+            record = NewRecord(None, key, value)
+        elif args.json:
+            if not line.strip():
+                return None
+            try:
+                record = from_json(line)
+            except ValueError as error:
+                raise ValueError(f"line {number}: {error}") from None
+        partition = record.partition if args.partition is None else args.partition
+        if partition is not None and partition >= partition_count:
+            if not missing:
+                report(f"{args.topic} has no partition {partition}: such records go to the partitions of their keys")
+            missing.add(partition)
+            partition = None
+        return NewRecord(
+            partition,
+            record.key if args.key is None else args.key,
+            None if args.tombstone and not record.value else record.value,
+            (*record.headers, *args.header),
+            record.timestamp_ms,
+        )
+
+    return parse

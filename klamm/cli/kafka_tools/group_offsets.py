@@ -1,0 +1,188 @@
+"""The parts of `kafka-consumer-groups` that change offsets: `--reset-offsets` and `--delete-offsets`."""
+
+from __future__ import annotations
+
+import argparse
+import csv
+import re
+import time
+from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
+from typing import Final
+
+from klamm.cli.kafka_tools.options import ToolError, integer
+from klamm.client import groups
+from klamm.client.blocking import Client, ConnectionFailed
+from klamm.client.offsets import Position, list_offsets
+from klamm.client.operation import TopicPartition
+from klamm.client.routing import NoSuchPartition, partitions_of
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.system.text_files import decode_leniently
+
+SCENARIOS: Final = {
+    "to-earliest": (None, "with --reset-offsets: to the start of the log"),
+    "to-latest": (None, "to the end of the log"),
+    "to-current": (None, "to the committed offset"),
+    "to-offset": ("OFFSET", "to this offset"),
+    "shift-by": ("N", "by N records, back if it is negative"),
+    "to-datetime": ("TIME", "to a time such as 2026-12-24T18:00:00.000"),
+    "by-duration": ("DURATION", "to some time ago, such as PT1H30M or P7D"),
+    "from-file": ("FILE", "to the offsets in a file of --export"),
+}
+_DURATION: Final = r"P(?!$)(?:(\d+)D)?(?:T(?!$)(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d*)?)S)?)?"
+
+
+def reset_offsets(client: Client, args: argparse.Namespace, group_ids: Sequence[str]) -> None:
+    """Raises ToolError for invalid options, and KafkaError for what Kafka's tool reports with status 0."""
+    rows = []
+    for group_id in group_ids:
+        state, committed = _state(client, group_id)
+        if state != "Empty":
+            reason = f"can only be reset if the group '{group_id}' is inactive, but the current state is {state}."
+            print(f"\nError: Assignments {reason}")
+            continue
+        positions = _from_file(args, group_id) if args.from_file else _positions(client, args, committed)
+        moved = client.run(groups.reset_offsets(group_id, positions, is_preview=not args.execute))
+        rows += [(group_id, *partition, moved[partition][1]) for partition in sorted(moved)]
+    if args.export:
+        print("".join(",".join(map(_csv_cell, row[len(args.group) == 1 :])) + "\n" for row in rows))
+    else:
+        _print_table([("GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"), *rows], (15, 15, 10, 0))
+
+
+def _state(client: Client, group_id: str) -> tuple[str, list[TopicPartition]]:
+    """The state of a group, and the partitions in which it has offsets."""
+    try:
+        group = client.run(groups.describe_group(group_id))
+    except KafkaError as error:
+        if error.code != errors.GROUP_ID_NOT_FOUND:
+            raise
+        return "Empty", []
+    if group.type not in (groups.CONSUMER, groups.CLASSIC):
+        raise KafkaError(errors.GROUP_ID_NOT_FOUND, f"Group {group_id} is not a consumer group.")
+    return group.state, list(client.run(groups.committed_offsets(group_id)))
+
+
+def _positions(
+    client: Client, args: argparse.Namespace, committed: list[TopicPartition]
+) -> dict[TopicPartition, Position]:
+    if not args.topic and not args.all_topics:
+        raise ToolError("One of the reset scopes should be defined: --all-topics, --topic.")
+    position = _position(args)
+    partitions = committed if args.all_topics else [one for text in args.topic for one in _named(client, text)]
+    try:
+        existing = client.run(partitions_of({name for name, _ in partitions}))
+    except NoSuchPartition as error:
+        raise KafkaError(error.code) from None
+    if missing := [f"{name}-{index}" for name, index in sorted(set(partitions) - set(existing))]:
+        raise KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION, f'The partitions "{",".join(missing)}" do not exist')
+    for name, index in sorted(set(partitions) - set(committed)) if args.shift_by else ():
+        raise ToolError(f"Cannot shift offset for partition {name}-{index} since there is no current committed offset")
+    if position.kind == "time":
+        for (name, index), first in sorted(client.run(list_offsets(partitions, max(position.value, 0))).items()):
+            if first.offset < 0:
+                print(f"\nWarn: Partition {index} from topic {name} is empty. Falling back to latest known offset.")
+    return dict.fromkeys(partitions, position)
+
+
+def _position(args: argparse.Namespace) -> Position:
+    if args.to_offset:
+        return Position("offset", integer(args.to_offset, "to-offset"))
+    if args.shift_by or args.to_current:
+        return Position("shift", integer(args.shift_by or "0", "shift-by"))
+    if args.by_duration:
+        parts = re.fullmatch(_DURATION, args.by_duration.upper())
+        if parts is None:
+            raise KafkaError(errors.INVALID_REQUEST, "Text cannot be parsed to a Duration")
+        age_s = sum(float(part or 0) * unit for part, unit in zip(parts.groups(), (86400, 3600, 60, 1), strict=True))
+        return Position("time", int(max(time.time() - age_s, 0) * 1000))
+    if args.to_datetime:
+        reason = (
+            "java.text.ParseException: Error parsing timestamp. It does not contain a 'T' according to ISO8601 format"
+        )
+        if "T" not in args.to_datetime:
+            raise KafkaError(errors.INVALID_REQUEST, reason)
+        try:
+            moment = datetime.fromisoformat(args.to_datetime)
+        except ValueError:
+            raise KafkaError(errors.INVALID_REQUEST, f'Unparseable date: "{args.to_datetime}"') from None
+        return Position("time", round((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp() * 1000))
+    return Position("earliest" if args.to_earliest else "latest")
+
+
+def _from_file(args: argparse.Namespace, group_id: str) -> dict[TopicPartition, Position]:
+    """Lines have topic, partition and offset, after a group if the file is for several."""
+    try:
+        with open(args.from_file, "rb") as file:
+            rows = [row for row in csv.reader(decode_leniently(file.read()).splitlines()) if row]
+        if any(len(row) not in (3, 4) for row in rows):
+            raise ValueError("a line must have topic, partition and offset")
+        own = [row[-3:] for row in rows if len(row) == 3 or row[0] == group_id]
+        positions = {(name, int(index)): Position("offset", int(offset)) for name, index, offset in own}
+    except (OSError, ValueError, csv.Error) as error:
+        raise ToolError(f"--from-file {args.from_file}: {getattr(error, 'strerror', error)}") from None
+    if not positions:
+        print(f"\nError: No reset plan for group {group_id} found")
+    return positions
+
+
+def _csv_cell(value: object) -> str:
+    """In quotes where Kafka's tool has them: for long texts, and for characters before `-`."""
+    text = str(value)
+    return '"' + text.replace('"', '""') + '"' if len(text) > 24 or min(text, default="-") < "-" else text
+
+
+def delete_offsets(client: Client, args: argparse.Namespace) -> None:
+    group_id = args.group[0]
+    partitions: list[TopicPartition] = []
+    failures: dict[tuple[str, int | str], KafkaError] = {}
+    for text in args.topic:
+        try:
+            partitions += _named(client, text)
+        except ConnectionFailed:
+            raise
+        except KafkaError as error:
+            failures[text, "-"] = error
+    try:
+        refused = client.run(groups.delete_offsets(group_id, partitions))
+        title = "\nError: Encountered some partition-level error, see the follow-up details."
+        print(title if refused else f"Request succeeded for deleting offsets from group {group_id}.")
+    except ConnectionFailed:
+        raise
+    except KafkaError as error:
+        refused = dict.fromkeys(partitions, error)
+        print(f"\nError: {error.message}")
+    rows: list[Iterable[object]] = [
+        (*partition, _status(refused.get(partition))) for partition in sorted(set(partitions))
+    ]
+    rows += [(*partition, _status(error)) for partition, error in failures.items()]
+    _print_table([("TOPIC", "PARTITION", "STATUS"), *rows], (15, 10, 15))
+
+
+def _status(error: KafkaError | None) -> str:
+    if error is None:
+        return "Successful"
+    info = errors.info(error.code)
+    words = "GROUP_NOT_EMPTY" if error.code == errors.NON_EMPTY_GROUP else info.name.removesuffix("_FAILED")
+    return f"Error: org.apache.kafka.common.errors.{words.title().replace('_', '')}Exception: {info.message}"
+
+
+def _named(client: Client, text: str) -> list[TopicPartition]:
+    """The partitions of `orders` or `orders:0,2`."""
+    name, colon, numbers = text.partition(":")
+    if colon:
+        return [(name, integer(number, "topic", 32)) for number in numbers.split(",")]
+    try:
+        return client.run(partitions_of([name]))
+    except NoSuchPartition as error:
+        raise KafkaError(error.code) from None
+
+
+def _print_table(rows: Sequence[Iterable[object]], least: Sequence[int]) -> None:
+    """Columns are at least as wide as `least`; all but the last grow with their cells."""
+    cells = [list(map(str, row)) for row in rows]
+    widths = [max(width, *(len(row[column]) for row in cells)) for column, width in enumerate(least[:-1])]
+    print()
+    for row in cells:
+        print(" ".join(cell.ljust(width) for cell, width in zip(row, [*widths, least[-1]], strict=True)))
