@@ -9,19 +9,14 @@ import pytest
 from klamm.kproto import errors
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from klamm.kproto.messages.heartbeat import HeartbeatRequest
-from klamm.log.disk.memory_disk import MemoryDisk
+from klamm.launch.spec import ClusterSpec
 from klamm.server.broker_lifecycle import BrokerLifecycle
-from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.node import Node
 from klamm.testing.wire import WireClient
 from tests.coordinators.group_lab import result
+from tests.served_node import started_node
 
 
 async def test_groups_are_served_during_the_controlled_shutdown(monkeypatch: pytest.MonkeyPatch) -> None:
-
-    node = Node(
-        BrokerConfig.load(profile="test", overrides={"listeners": "PLAINTEXT://127.0.0.1:0"}), disk=MemoryDisk()
-    )
     codes = []
 
     def ask() -> None:
@@ -36,8 +31,8 @@ async def test_groups_are_served_during_the_controlled_shutdown(monkeypatch: pyt
             return client.ask(FindCoordinatorRequest(key="g"), 3, FindCoordinatorResponse)
 
     monkeypatch.setattr(BrokerLifecycle, "controlled_shutdown", controlled_shutdown)
-    await node.start()
-    assert (await asyncio.to_thread(find)).error_code == errors.NONE
-    await node.stop()
+    async with started_node(ClusterSpec()) as started:
+        node = started.node
+        assert (await asyncio.to_thread(find)).error_code == errors.NONE
     ask()
     assert codes == [errors.UNKNOWN_MEMBER_ID, errors.COORDINATOR_NOT_AVAILABLE]

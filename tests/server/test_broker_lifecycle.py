@@ -13,13 +13,12 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.broker_heartbeat import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 from klamm.kproto.messages.broker_registration import BrokerRegistrationRequest, BrokerRegistrationResponse
 from klamm.kproto.schema import Message
-from klamm.log.disk.memory_disk import MemoryDisk
+from klamm.launch.spec import ClusterSpec
 from klamm.metadata.image.image import EMPTY
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.reply import Reply
 from klamm.server.broker_lifecycle import BrokerLifecycle
-from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.node import Node
+from tests.served_node import started_node
 
 
 class Clock:
@@ -98,10 +97,8 @@ async def test_a_controlled_shutdown_can_be_disabled(is_enabled: bool, monkeypat
         asked.append(lifecycle)
 
     monkeypatch.setattr(BrokerLifecycle, "controlled_shutdown", controlled_shutdown)
-    overrides = {"listeners": "PLAINTEXT://127.0.0.1:0", "controlled.shutdown.enable": str(is_enabled).lower()}
-    node = Node(BrokerConfig.load(profile="test", overrides=overrides), disk=MemoryDisk())
-    await node.start()
-    await node.stop()
+    async with started_node(ClusterSpec(settings={"controlled.shutdown.enable": str(is_enabled).lower()})):
+        assert asked == []
     assert bool(asked) is is_enabled
 
 

@@ -19,6 +19,7 @@ from klamm.kproto.messages.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 )
+from klamm.launch.spec import ClusterSpec
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.controller.config_changes import DELETE, SET
 from klamm.metadata.image.image import BROKER_RESOURCE, EMPTY, MetadataDelta
@@ -28,6 +29,7 @@ from klamm.server.config.settings import Settings
 from klamm.server.node import Node
 from klamm.server.quotas.connection_limits import connection_limits
 from klamm.server.quotas.connection_quotas import UNLIMITED, Limit, Limits
+from tests.served_node import started_node
 
 API_VERSIONS = struct.pack(">ihhih", 10, apis.API_VERSIONS, 0, 1, -1)
 
@@ -39,12 +41,8 @@ async def running(disk: MemoryDisk | None = None, **overrides: str) -> AsyncIter
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,EXTRA:PLAINTEXT",
         **{name.replace("_", "."): value for name, value in overrides.items()},
     }
-    node = Node(BrokerConfig.load(profile="test", overrides=settings), disk=disk or MemoryDisk())
-    await node.start()
-    try:
-        yield node
-    finally:
-        await node.stop()
+    async with started_node(ClusterSpec(settings=settings), disk) as started:
+        yield started.node
 
 
 async def alter(node: Node, name: str, value: str | None, broker: str | None = None) -> None:

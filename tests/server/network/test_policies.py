@@ -30,8 +30,7 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
-from klamm.log.disk.memory_disk import MemoryDisk
-from klamm.server.config.broker_config import BrokerConfig
+from klamm.launch.spec import ClusterSpec
 from klamm.server.network.api_table import ROWS, served_apis
 from klamm.server.network.policies import Policies
 from klamm.server.network.routes import find_route
@@ -39,6 +38,7 @@ from klamm.server.node import Node
 from klamm.server.quotas.quota import Quota
 from klamm.server.quotas.throttle import Usage
 from klamm.server.security.permissions import Operation, Resource, ResourceType
+from tests.served_node import started_node
 from tests.server.handlers.test_acls import FILTER, RULE
 from tests.server.network.test_error_responses import codes
 from tests.server.network.test_every_version import sample
@@ -86,20 +86,17 @@ class Client:
 
 @pytest.fixture
 async def client() -> AsyncIterator[Client]:
-    node = Node(
-        BrokerConfig.load(profile="test", overrides={"listeners": "PLAINTEXT://127.0.0.1:0"}), disk=MemoryDisk()
-    )
-    await node.start()
-    client = Client(node)
-    row = CreateTopicsRequest.CreatableTopic
-    topics = [row(name=name, num_partitions=1, replication_factor=1, assignments=[], configs=[]) for name in TOPICS]
-    await client.ask(CreateTopicsRequest(topics=topics, timeout_ms=10_000), 7)
-    async with asyncio.timeout(20):
-        while len(list(node.broker.replicas)) < len(TOPICS):
-            await asyncio.sleep(0)
-    yield client
-    client.close()
-    await node.stop()
+    async with started_node(ClusterSpec()) as started:
+        node = started.node
+        client = Client(node)
+        row = CreateTopicsRequest.CreatableTopic
+        topics = [row(name=name, num_partitions=1, replication_factor=1, assignments=[], configs=[]) for name in TOPICS]
+        await client.ask(CreateTopicsRequest(topics=topics, timeout_ms=10_000), 7)
+        async with asyncio.timeout(20):
+            while len(list(node.broker.replicas)) < len(TOPICS):
+                await asyncio.sleep(0)
+        yield client
+        client.close()
 
 
 def produce(*topics: str, acks: int = 1) -> ProduceRequest:

@@ -16,10 +16,10 @@ from klamm.client.channel import Channel
 from klamm.client.wire_client import WireClient
 from klamm.kproto.errors import INVALID_REQUEST
 from klamm.kproto.messages.metadata import MetadataRequest
+from klamm.launch.spec import ClusterSpec
 from klamm.log.disk.memory_disk import MemoryDisk
-from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.listener_settings import current_texts
-from klamm.server.node import Node
+from tests.served_node import started_node
 
 KEY_STORE, TRUST_STORE = "listener.name.t.ssl.keystore.location", "listener.name.t.ssl.truststore.location"
 APP, STRANGER = Client(), Client("stranger.pem")
@@ -62,12 +62,8 @@ async def running(credentials, more=(), disk=None):
         "ssl.truststore.location": str(credentials.folder / "ca.crt"),
         **dict(more),
     }
-    node = Node(BrokerConfig.load(profile="test", overrides=settings), disk=disk or MemoryDisk())
-    await node.start()
-    try:
-        yield Running(node, credentials, port)
-    finally:
-        await node.stop()
+    async with started_node(ClusterSpec(settings=settings), disk) as started:
+        yield Running(started.node, credentials, port)
 
 
 @pytest.mark.settings("ssl.keystore.location", "ssl.truststore.location")

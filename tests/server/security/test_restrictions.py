@@ -8,9 +8,8 @@ import pytest
 
 from compat.features.security.restricted import Restricted
 from compat.harness.ports import free_port
-from klamm.log.disk.memory_disk import MemoryDisk
-from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.node import Node
+from klamm.launch.spec import ClusterSpec
+from tests.served_node import started_node
 
 
 @pytest.mark.parametrize("is_alone", [True, False], ids=["alone", "prefixed"])
@@ -19,14 +18,8 @@ def test_clients_are_refused_and_served_as_by_kafka(credentials, is_alone):
     environ = {"KAFKA_OPTS": " ".join(restricted.java_options)}
 
     async def run():
-        node = Node(
-            BrokerConfig.load(profile="test", overrides=restricted.settings, environ=environ), disk=MemoryDisk()
-        )
-        await node.start()
-        try:
+        async with started_node(ClusterSpec(settings=restricted.settings), **environ):
             return await asyncio.to_thread(restricted.differences)
-        finally:
-            await node.stop()
 
     count, differences = asyncio.run(run())
     assert count > 30

@@ -24,13 +24,13 @@ from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
 from klamm.kproto.schema import Message
-from klamm.log.disk.memory_disk import MemoryDisk
+from klamm.launch.spec import ClusterSpec
 from klamm.metadata.scram_keys import salted_password
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
-from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.values import ConfigError
 from klamm.server.node import Node
+from tests.served_node import started_node
 
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
@@ -55,12 +55,8 @@ class Client:
 
 @asynccontextmanager
 async def broker(**settings: str) -> AsyncIterator[Node]:
-    node = Node(BrokerConfig.load(profile="test", overrides={**SETTINGS, **settings}), disk=MemoryDisk())
-    await node.start()
-    try:
-        yield node
-    finally:
-        await node.stop()
+    async with started_node(ClusterSpec(settings={**SETTINGS, **settings})) as started:
+        yield started.node
 
 
 @pytest.mark.settings("sasl.enabled.mechanisms")
@@ -95,14 +91,11 @@ async def test_users_in_the_jaas_file_of_a_container(tmp_path: Path) -> None:
     file.write_text(f'KafkaServer {{\n  {PLAIN} user_carol="pw";\n}};\n')
     environ = {"KAFKA_OPTS": f"-Xmx1g -Djava.security.auth.login.config={file} -Da=b"}
     settings = {"listeners": "SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms": "PLAIN"}
-    config = BrokerConfig.load(profile="test", overrides=settings, environ=environ)
-    assert config.warnings == ()
-    node = Node(config, disk=MemoryDisk())
-    await node.start()
-    try:
-        assert (await Client(node, SaslLogin("PLAIN", "carol", "pw")).ask(MetadataRequest(topics=[]))).cluster_id
-    finally:
-        await node.stop()
+    async with started_node(ClusterSpec(settings=settings), **environ) as started:
+        assert started.node.config.warnings == ()
+        assert (
+            await Client(started.node, SaslLogin("PLAIN", "carol", "pw")).ask(MetadataRequest(topics=[]))
+        ).cluster_id
 
 
 async def test_rules_know_the_user() -> None:

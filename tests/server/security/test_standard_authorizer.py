@@ -17,15 +17,14 @@ from klamm.kproto.messages.describe_acls import DescribeAclsRequest
 from klamm.kproto.messages.describe_configs import DescribeConfigsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.launch.ports import free_ports
-from klamm.log.disk.memory_disk import MemoryDisk
+from klamm.launch.spec import ClusterSpec
 from klamm.metadata.image.acls import ALL, ALLOW, ANY, LITERAL, MATCH, PREFIXED
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.values import ConfigError
-from klamm.server.node import Node
 from klamm.server.security.permissions import ResourceType
 from klamm.testing import Cluster
-from tests.served_node import ServedNode, served_node
+from tests.served_node import ServedNode, served_node, started_node
 from tests.server.security.test_sasl_listener import PLAIN, Client
 
 ANONYMOUS = "User:ANONYMOUS"
@@ -158,18 +157,17 @@ async def test_without_a_quorum_only_super_users_are_served(caplog):
         "super.users": "User:admin",
         "allow.everyone.if.no.acl.found": "true",
     }
-    config = BrokerConfig.load(overrides=settings, environ={"CLUSTER_ID": "a2xhbW0tY29tcGF0LTAwMQ"})
-    node = Node(config, disk=MemoryDisk())
-    await node.start()
-    try:
+    async with started_node(
+        ClusterSpec(profile="kafka", settings=settings), CLUSTER_ID="a2xhbW0tY29tcGF0LTAwMQ"
+    ) as started:
         wanted = DescribeConfigsRequest.DescribeConfigsResource(
             resource_type=4, resource_name="1", configuration_keys=None
         )
         for user, code in (("app", -1), ("admin", 0), ("app", -1)):
-            response = await Client(node, SaslLogin("PLAIN", user, "p")).ask(DescribeConfigsRequest(resources=[wanted]))
+            response = await Client(started.node, SaslLogin("PLAIN", user, "p")).ask(
+                DescribeConfigsRequest(resources=[wanted])
+            )
             assert response.results[0].error_code == code
-    finally:
-        await node.stop()
     assert caplog.text.count("'User:app' is refused: until this node has the ACLs") == 1
 
 
