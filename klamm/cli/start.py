@@ -114,6 +114,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="DIR",
         help=f"the directory for the certificates of --secure (default: ./{DEFAULT_SECURE_DIR})",
     )
+    parser.add_argument(
+        "--fault",
+        dest="faults",
+        metavar="RULE",
+        action="append",
+        help="for tests: inject a fault, as in api=Produce,nth=2,do=error,error=NOT_ENOUGH_REPLICAS; can be repeated",
+    )
     services = parser.add_argument_group(
         "HTTP services",
         "each with an optional port (0: a free port); with --brokers: one for each broker, on consecutive ports",

@@ -6,7 +6,7 @@ A rule counts the requests that it matches; `nth`, `times` and `probability` sel
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from fnmatch import fnmatchcase
 from typing import Any, Final
 
@@ -131,13 +131,6 @@ class Rule:
         self.applied += applies
         return applies
 
-    def check_for_broker(self) -> None:
-        """Raises RuleError if only the proxy can apply the rule."""
-        if self.do == HOLD:
-            raise RuleError("do=hold needs klamm proxy, which can release what it holds; a broker has do=delay")
-        if self.side == REQUEST and self.do in (CUT, GARBLE):
-            raise RuleError(f"do={self.do} with side=request needs klamm proxy: a broker gets whole requests")
-
     @property
     def withholds_request(self) -> bool:
         """Whether the server never gets the request."""
@@ -216,3 +209,14 @@ def parse_rule(text: str) -> Rule:
             raise RuleError(f"{part!r} must have the form key=value")
         settings[key.strip()] = value.strip()
     return Rule(settings)
+
+
+def broker_rules(texts: Iterable[str]) -> list[Rule]:
+    """The same for rules in a broker. Raises RuleError, also for one that only the proxy can apply."""
+    rules = [parse_rule(text) for text in texts]
+    for rule in rules:
+        if rule.do == HOLD:
+            raise RuleError("do=hold needs klamm proxy, which can release what it holds; a broker has do=delay")
+        if rule.side == REQUEST and rule.do in (CUT, GARBLE):
+            raise RuleError(f"do={rule.do} with side=request needs klamm proxy: a broker gets whole requests")
+    return rules

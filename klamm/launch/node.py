@@ -125,6 +125,11 @@ class NodeInProcess:
             log.warning("node %d has lost its data: it replaces its former voter in the quorum", node.node_id)
             while not node.metadata.log.raft.is_voter and not node.failed.done():
                 await asyncio.sleep(_POLL_S)
+        if plan.faults:
+            from klamm.faults.rules import broker_rules
+            from klamm.server.network.injected_fault import set_rules
+
+            set_rules(node.broker, broker_rules(plan.faults))
         stored = node.metadata.image.features
         for name, level in plan.feature_levels.items():
             if stored and name != KRAFT_VERSION and stored.get(name, 0) != level:

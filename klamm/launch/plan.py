@@ -65,6 +65,7 @@ class NodePlan(NamedTuple):
     service_peers: Mapping[str, Sequence[str]] = {}
     """Service -> `id@host:port` of that service on each broker."""
     console_remote: bool = False
+    faults: Sequence[str] = ()
     has_scram_users: bool = False
     cluster_dir: str | None = None
 
@@ -127,6 +128,7 @@ def plan_cluster(
         in_memory=spec.memory,
         feature_levels=spec.feature_levels(),
         console_remote=spec.console_remote,
+        faults=spec.faults,
     )
     if spec.brokers is None:
         return _plan_single(spec, common, held)

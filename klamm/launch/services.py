@@ -141,9 +141,10 @@ def _protected(broker: Broker, network: Network, environ: Mapping[str, str]) -> 
     """What protects the services of a broker, and the network for requests between them. Raises ConfigError."""
     from klamm.server.http_services import http_listener
     from klamm.server.security.node_secret import secret_from
+    from klamm.server.security.permissions import authorizer_of
 
     listener = http_listener(broker.config)
-    if listener.security_protocol == "PLAINTEXT" and broker.policies is None:
+    if listener.security_protocol == "PLAINTEXT" and authorizer_of(broker) is None:
         return None, network
     from klamm.server.security.http_access import HttpAccess
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
-from typing import Final, NamedTuple
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, NamedTuple
 
 from klamm.server.config.addresses import PORT_MAX
 from klamm.server.config.profiles import PROFILES, TEST
@@ -48,6 +48,8 @@ class ClusterSpec(NamedTuple):
     release_version: str | None = None
     features: Mapping[str, int] = {}
     """With `release_version`: the feature levels of a new cluster."""
+    faults: Sequence[str] = ()
+    """Fault rules as for `klamm proxy --fault`. Each broker applies them to its clients, and counts for itself."""
 
     @classmethod
     def from_json(cls, text: str | bytes) -> ClusterSpec:
@@ -90,6 +92,10 @@ class ClusterSpec(NamedTuple):
 
             parse_kinds(self.secure)
         self.feature_levels()
+        if self.faults:
+            from klamm.faults.rules import broker_rules
+
+            broker_rules(self.faults)
 
     def feature_levels(self) -> dict[str, int]:
         """The levels that were chosen, by feature. Raises ValueError."""
@@ -130,14 +136,18 @@ _TYPES: Final[Mapping[str, tuple[str, tuple[type, ...]]]] = {
     **dict.fromkeys(SERVICE_PORTS, ("true, false or a port", (bool, int))),
     "settings": ("a mapping of names to strings, numbers or booleans", (str, int, float, bool)),
     "features": ("a mapping of names to integers", (int,)),
+    "faults": ("a list of strings", (str,)),
 }
-"""The fields that are not strings: what they expect, and their types; for a mapping, those of its values."""
+"""The fields that are not strings: what they expect, and their types; for a mapping or list, those of its values."""
 
 
 def _check_types(spec: ClusterSpec) -> None:
     for name, value in spec._asdict().items():
         default, (expected, types) = spec._field_defaults[name], _TYPES.get(name, ("a string", (str,)))
-        items = value.values() if isinstance(default, Mapping) and isinstance(value, Mapping) else [value]
+        container: Any = Mapping if isinstance(default, Mapping) else (list, tuple) if default == () else None
+        items = [value]
+        if container is not None:
+            items = [None] if not isinstance(value, container) else value.values() if container is Mapping else value
         is_valid = all(bool in types if isinstance(item, bool) else isinstance(item, types) for item in items)
-        if value is not default and (not is_valid or isinstance(default, Mapping) != isinstance(value, Mapping)):
+        if value is not default and not is_valid:
             raise ValueError(f"{name} must be {expected}")  # without the value: settings can have passwords

@@ -12,7 +12,7 @@ import re
 import threading
 import time
 import weakref
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
@@ -215,6 +215,7 @@ class Cluster:
     child process. `data_dir`: a directory for the data; by default it is in memory, and for child processes in a
     temporary directory. `port`: the first broker's. `secure`: what clients need, such as "tls,scram"; see
     `client_config`. `registry`, `rest`, `metrics`, `console`, `http`: True for a service on a free port, or its port.
+    `faults`: rules such as "api=Produce,nth=2,do=error,error=NOT_ENOUGH_REPLICAS".
 
     Raises ValueError for invalid arguments, and ClusterError if a node does not start.
     """
@@ -237,6 +238,7 @@ class Cluster:
         http: int | bool = False,
         release_version: str | None = None,
         features: Mapping[str, int] | None = None,
+        faults: Sequence[str] = (),
     ) -> None:
         services = {"registry": registry, "rest": rest, "metrics": metrics, "console": console, "http": http}
         ports: dict[str, Any] = {name: 0 if given is True else given for name, given in services.items()}
@@ -251,6 +253,7 @@ class Cluster:
             secure=secure,
             release_version=release_version,
             features=features or {},
+            faults=faults,
             **ports,
         )
         try:

@@ -13,11 +13,11 @@ FULL = ClusterSpec(
     brokers=3, controllers=1, restart=True, profile="kafka", config_file="s.properties",
     settings={"num.partitions": "3"}, data_dir="d", memory=True, host="::1", port=0, secure="tls", secure_dir="c",
     registry=True, rest=0, metrics=1, console=2, http=3, console_remote=True, release_version="4.1",
-    features={"share.version": 1},
+    features={"share.version": 1}, faults=["do=drop"],
 )  # fmt: skip
 FLAGS = """--brokers 3 --controllers 1 --restart --profile kafka --config s.properties --override num.partitions=3
 --data-dir d --memory --host ::1 --port 0 --secure tls --secure-dir c --registry --rest 0 --metrics 1 --console 2
---http 3 --console-remote --release-version 4.1 --feature share.version=1"""
+--http 3 --console-remote --release-version 4.1 --feature share.version=1 --fault do=drop"""
 
 
 def of_flags(*words):

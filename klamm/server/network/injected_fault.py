@@ -49,7 +49,7 @@ class _TopicNames(NamedTuple):
 
 
 def set_rules(broker: Broker, given: Sequence[Rule]) -> None:
-    """Apply these rules to the requests of clients from now on. They have passed `Rule.check_for_broker`."""
+    """Apply these rules to the requests of clients from now on. They are from `broker_rules`."""
     broker.change_policies(faults=RuleSet(given, broker.entropy, _TopicNames(broker)) if given else None)
 
 

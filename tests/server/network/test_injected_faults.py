@@ -6,7 +6,7 @@ import json
 import pytest
 
 from compat.harness.waiting import eventually
-from klamm.faults.rules import RuleError, parse_rule
+from klamm.faults.rules import RuleError, broker_rules, parse_rule
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
@@ -141,4 +141,4 @@ async def test_requests_between_nodes_meet_no_rule(served, monkeypatch, client_i
 @pytest.mark.parametrize("text", ["do=hold", "do=cut,bytes=1,side=request", "do=garble,bytes=1,side=request"])
 def test_what_only_the_proxy_can_do(text):
     with pytest.raises(RuleError, match="needs klamm proxy"):
-        parse_rule(text).check_for_broker()
+        broker_rules([text])
