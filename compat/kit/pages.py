@@ -28,6 +28,8 @@ COMPATIBILITY: Final = DOCS / "compatibility.md"
 AS_HTML: Final = DOCS / "compatibility.html"
 DIFFERENCES: Final = DOCS / "differences.md"
 ANOTHER: Final = DOCS / "compatibility-kfake.md"
+_FOLDED: Final = "<details><summary>{}</summary>\n"
+_UNFOLDED: Final = "\n</details>\n"
 _CASES: Final = "../compat/kit/differential/cases"
 _MARKS: Final = {"equal": "", "explained": "~", "unexplained": "!"}
 _ONLY_LENIENT: Final = (
@@ -61,14 +63,13 @@ def _compatibility(report: Report, itself: Report) -> Iterator[str]:
     yield from wrap(
         f"When Kafka is compared with itself, **{share(itself)}** of {itself['answers']} responses in "
         f"{itself['cases']} cases are equal ([result](../compat/kit/results/kafka-itself.json)), so differences are "
-        "not "
-        "due to chance. "
-        "[Another server, kfake](compatibility-kfake.md), was compared with Kafka in the same way.",
+        "not due to chance. [Another server, kfake](compatibility-kfake.md), was compared with Kafka in the same way.",
         WIDTH,
     )
     yield ""
     yield "    klamm compat run --target kafka --no-suites --json compat/kit/results/kafka-itself.json"
     yield ""
+    yield from _suites(report["suites"])
     yield from _texts(report["texts"])
     yield "## APIs"
     yield ""
@@ -79,10 +80,11 @@ def _compatibility(report: Report, itself: Report) -> Iterator[str]:
         WIDTH,
     )
     yield ""
+    yield _FOLDED.format("all APIs")
     yield "| API | versions | responses | equal | errors |"
     yield "| --- | --- | ---: | ---: | ---: |"
     yield from _api_rows(report)
-    yield ""
+    yield _UNFOLDED
     yield from _reached(report)
     if report["absent"]:
         yield "Kafka also serves these APIs; klamm does not yet:"
@@ -92,13 +94,14 @@ def _compatibility(report: Report, itself: Report) -> Iterator[str]:
         yield ""
     yield "## Scenarios"
     yield ""
+    yield _FOLDED.format("all scenarios")
     yield "| scenario | responses | equal |"
     yield "| --- | ---: | ---: |"
     for row in report["by_case"]:
         if row["case"].partition(".")[0] in SCENARIOS:
             responses = row["equal"] + row["explained"] + row["unexplained"]
             yield f"| {_MARKS[verdict(row)]} {_link(row['case'])} | {responses} | {row['equal']} |"
-    yield from _suites(report["suites"])
+    yield _UNFOLDED.rstrip()
 
 
 def _texts(texts: Mapping[str, Any]) -> Iterator[str]:
@@ -130,7 +133,6 @@ def anchor(heading: str) -> str:
 def _suites(suites: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     if not suites:
         return
-    yield ""
     yield "## Client suites"
     yield ""
     yield from wrap(
@@ -161,6 +163,7 @@ def _suites(suites: Sequence[Mapping[str, Any]]) -> Iterator[str]:
         yield "| --- | --- | --- |"
         for suite, reason, tests in rows:
             yield f"| {suite} | {reason} | {', '.join(test.rpartition('::')[2] for test in tests)} |"
+    yield ""
 
 
 def _api_rows(report: Report) -> Iterator[str]:
@@ -181,13 +184,10 @@ def _reached(report: Report) -> Iterator[str]:
     pairs = sum(len(names) for names in report["errors"].values())
     yield f"Kafka's responses contain {pairs} pairs of API and error code:"
     yield ""
-    yield "<details><summary>list</summary>"
-    yield ""
+    yield _FOLDED.format("list")
     for api, names in sorted(report["errors"].items()):
         yield f"- {api}: {', '.join(names)}"
-    yield ""
-    yield "</details>"
-    yield ""
+    yield _UNFOLDED
 
 
 def _span(versions: list[int]) -> str:
@@ -209,11 +209,13 @@ def differences(report: Report) -> str:
     )
     parts = [f"# Known differences between klamm and Apache Kafka {KAFKA_VERSION}\n"]
     parts += [f"\n{fill(text, WIDTH)}\n" for text in (source, method)]
-    for entry in KNOWN:
+    parts.append("\nThose that can hide a bug of your application come first.\n")
+    for entry in sorted(KNOWN, key=lambda entry: not entry.is_lenient and entry.hides.startswith("No:")):
         reason = fill(entry.reason, WIDTH)
         source = f"Test: [{entry.test}](../{entry.test})" if entry.test else f"Cases: {_cases(entry, report)}"
         risk = fill(_ONLY_LENIENT if entry.is_lenient else f"Can it hide a bug? {entry.hides}", WIDTH)
-        parts.append(f"\n## {entry.number}. {entry.title}\n\n{reason}\n\n{risk}\n\n{_values(entry)}{source}\n")
+        evidence = f"{_FOLDED.format('evidence')}\n{_values(entry)}{source}\n{_UNFOLDED}"
+        parts.append(f"\n## {entry.number}. {entry.title}\n\n{reason}\n\n{risk}\n\n{evidence}")
     return "".join(parts)
 
 

@@ -43,7 +43,8 @@ def round_trip(port: int, **access: Any) -> None:
 
 def test_snippets_are_lines_of_tested_files() -> None:
     sources = [path.read_text() for pattern in TESTED for path in HERE.glob(pattern)]
-    missing = [text for language, text in SNIPPETS if language != "sh" and not any(text in s for s in sources)]
+    code = [text for language, text in SNIPPETS if language not in ("sh", "mermaid")]
+    missing = [text for text in code if not any(text in source for source in sources)]
     assert len(SNIPPETS) > len(COMMANDS) > 0
     assert missing == []
 

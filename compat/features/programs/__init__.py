@@ -1,1 +1,1 @@
-"""The examples of docs/programs.md, run as they are."""
+"""The examples of the README and the manual, run as they are."""
