@@ -76,7 +76,9 @@ def run_connected(args: argparse.Namespace, command: Callable[[Client, argparse.
     """Run a command on the cluster of the options. Returns its exit status, and reports an error in one line."""
     try:
         with open_client(parse_bootstrap(args.bootstrap_server), access_of(args), args.timeout) as client:
-            return command(client, args) or 0
+            status = command(client, args) or 0
+        print(end="", flush=True)  # a closed pipe or a full disk may show only now
+        return status
     except BrokenPipeError:
         raise  # the reader of the output has ended, like `| head`
     except Unreachable as error:

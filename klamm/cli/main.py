@@ -142,10 +142,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         return run_tool(tool, _tool_arguments(tool, arguments[1:]))
     args = parser(arguments[0]).parse_args(arguments)
     try:
-        status = int(command_module(args.command).run(args))
-        if sys.stdout is not None and not sys.stdout.closed:
-            sys.stdout.flush()  # a closed pipe may show only now
-        return status
+        return int(command_module(args.command).run(args))
     except KeyboardInterrupt:
         return 130
     except BrokenPipeError:

@@ -105,16 +105,13 @@ class RecordPrinter:
             raise KeyboardInterrupt
 
     def _print(self, client: Client, consumer: Consumer, progress: Callable[[int], None] | None) -> None:
-        output, last_s = sys.stdout.buffer, None
+        last_s = None
         while not self._signal and self.count != self._limit and not consumer.is_done:
             limit = None if self._limit is None else self._limit - self.count
             wait_ms = _WAIT_MS if self._idle_s is None else min(_WAIT_MS, int(self._idle_s * 1000) + 1)
             records = client.run(consumer.poll(time.monotonic() * 1000, wait_ms, limit))
             self._is_writing = True
-            for consumed in records:
-                output.write(self._text(consumed))
-                self.count += 1
-            output.flush()
+            self._write(records)
             consumer.mark_processed()
             self._is_writing = False
             if progress is not None:
@@ -123,3 +120,14 @@ class RecordPrinter:
                 last_s = time.monotonic()
             elif self._idle_s is not None and time.monotonic() - last_s >= self._idle_s:
                 return
+
+    def _write(self, records: list[Consumed]) -> None:
+        data = bytearray()
+        try:
+            for consumed in records:
+                data += self._text(consumed)
+                self.count += 1
+        finally:  # also the records before one that cannot be shown
+            while data:  # without a buffer, as with PYTHONUNBUFFERED, a signal ends a write early
+                del data[: sys.stdout.buffer.write(data)]
+            sys.stdout.buffer.flush()

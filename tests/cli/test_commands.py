@@ -5,6 +5,7 @@ Their usual output is in compat/features/commands/transcript.txt, as it is for K
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import pty
@@ -19,7 +20,7 @@ import pytest
 from compat.features.commands.in_process import klamm
 from compat.features.commands.transcript import SETTINGS, replay
 from klamm.cli import progress
-from klamm.cli.main import COMMANDS
+from klamm.cli.main import COMMANDS, main
 from klamm.cli.record_streams import split_lines
 from klamm.client.blocking import Client
 from klamm.client.producing import NewRecord, Producer
@@ -134,6 +135,19 @@ def test_a_closed_pipe_and_ctrl_c_end_quietly_and_commit_what_was_written(cluste
             stopped.kill()
     assert offsets_of("cut") == offsets_of("stop") == [2]
     assert klamm("groups", "list").out.count("Stable") == 0
+
+
+def test_short_writes_lose_nothing(cluster, monkeypatch):
+    class Slow(io.BytesIO):
+        def write(self, data):
+            return super().write(data[:3])
+
+    cluster.create_topic("short")
+    klamm("produce", "short", stdin="one\ntwo\nthree\n")
+    monkeypatch.setattr(sys, "stdout", io.TextIOWrapper(Slow()))
+    assert (main(["consume", "short", "-e"]), sys.stdout.buffer.getvalue()) == (0, b"one\ntwo\nthree\n")
+    monkeypatch.setattr(sys, "stdin", None)
+    assert main(["produce", "short"]) == 2
 
 
 def test_text_of_users_has_no_effect_on_a_terminal(cluster):

@@ -21,6 +21,7 @@ from klamm.client.operation import Offload
 from klamm.client.producing import Appended, NewRecord, Producer
 from klamm.client.reading import Reader, fetch_marked, open_batch
 from klamm.client.routing import partitions_of
+from klamm.client.wire_client import WireClient
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.produce import ProduceRequest
@@ -220,6 +221,19 @@ def test_a_consumer_reads_new_partitions_from_their_start(client):
     client.run(topics.add_partitions("growing", 2))
     client.run(Producer("growing", 0).produce([NewRecord(1, None, b"new")], NOW_MS))
     assert [one.record.value for one in client.run(consumer.poll(10_000, 1))] == [b"new"]
+
+
+def test_old_brokers_get_versions_that_they_know(client, monkeypatch):
+    newest_of_2_1 = {0: 7, 1: 10, 2: 4, 3: 7, 8: 6, 9: 5, 10: 2, 11: 3, 12: 2, 13: 2, 14: 2, 15: 2, 16: 2, 19: 3, 22: 1}
+    monkeypatch.setattr(WireClient, "versions", lambda _: {key: (0, high) for key, high in newest_of_2_1.items()})
+    fill(client, "old", [b"a", b"b"])
+    consumer = Consumer(["old"], Position("earliest"), group_id="elders")
+    assert [one.record.value for one in client.run(consumer.poll(0, 5, 1))] == [b"a"]
+    consumer.mark_processed()
+    client.run(consumer.close())
+    assert ("elders", "classic", "", "consumer") in client.run(groups.list_groups())
+    assert [row.lag for row in client.run(groups.group_lag(client.run(groups.describe_group("elders"))))] == [1]
+    assert "does not support the API" in refusal(client, groups.delete_offsets("elders", [("old", 0)]))
 
 
 def test_leaders_and_coordinators_move():

@@ -91,6 +91,8 @@ def _format(text: str) -> list[bytes]:
 
 
 def _consume(client: Client, args: argparse.Namespace) -> int:
+    if sys.stdout is None:
+        raise ValueError("the standard output is closed")
     if args.json and (args.format or args.key_separator):
         raise ValueError("--json excludes --format and --key-separator")
     start = args.offset or Position("earliest" if args.exit else "latest")

@@ -75,6 +75,8 @@ def _partition(text: str) -> int:
 
 
 def _produce(client: Client, args: argparse.Namespace) -> None:
+    if sys.stdin is None:
+        raise ValueError("the standard input is closed")
     if args.json and args.key_separator:
         raise ValueError("--key-separator and --json exclude each other")
     count = _partition_count(client, args.topic)

@@ -63,6 +63,8 @@ def _set_password(client: Client, args: argparse.Namespace, default: list[str], 
 
 
 def _read_password() -> bytes:
+    if sys.stdin is None:
+        return b""
     if not sys.stdin.isatty():
         return sys.stdin.buffer.readline().removeprefix(b"\xef\xbb\xbf").rstrip(b"\r\n")
     try:
