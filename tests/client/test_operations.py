@@ -106,6 +106,17 @@ def test_a_lost_response_does_not_duplicate_the_records_of_an_idempotent_produce
     assert read_all(client, "once") == [b"a", b"b", b"c"]
 
 
+def test_a_producer_that_the_broker_has_forgotten_gets_a_new_id(client, monkeypatch):
+    fill(client, "forgetful", [])
+    producer = Producer("forgetful", 0)
+    client.run(producer.make_idempotent())
+    client.run(producer.produce([NewRecord(0, None, b"a")], NOW_MS))
+    with monkeypatch.context() as patched:  # a gap in the sequence numbers gets the same error
+        patched.setattr("klamm.client.producing.add_sequence", lambda *_: 99)
+        client.run(producer.produce([NewRecord(0, None, b"b")], NOW_MS))
+    assert client.run(producer.produce([NewRecord(0, None, b"c")], NOW_MS)) == [Appended(0, 2, NOW_MS)]
+
+
 def test_transactions_are_skipped_or_marked(client):
     fill(client, "tx", [b"plain"])
     write_transaction(client.server, "a", "tx", [b"aborted", b"too"], False)
