@@ -18,8 +18,8 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-SOURCE = "klamm/kproto/_record_walk.c"
-EXTENSION = "klamm/kproto/_record_walk.abi3.so"
+SOURCE = "klamm/native/_record_walk.c"
+EXTENSION = "klamm/native/_record_walk.abi3.so"
 
 
 class NativePart(BuildHookInterface[Any]):

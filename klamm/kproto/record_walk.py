@@ -119,7 +119,7 @@ def _after_headers(data: RecordBytes, at: int) -> int:
 def _select() -> Callable[..., Walked]:
     if not os.environ.get("KLAMM_PURE_PYTHON"):
         try:
-            from klamm.kproto import _record_walk as native
+            from klamm.native import _record_walk as native
         except ImportError:
             return walk_in_python
         if getattr(native, "FORM", 0) == FORM:

@@ -33,7 +33,7 @@ ANY = (-(1 << 63), (1 << 63) - 1)
 
 def native() -> Walk:
     try:
-        from klamm.kproto import _record_walk
+        from klamm.native import _record_walk
     except ImportError:
         pytest.skip("klamm was built without its native part: no C compiler, or KLAMM_PURE_PYTHON")
     if _record_walk.FORM != record_walk.FORM:
