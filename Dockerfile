@@ -9,13 +9,11 @@ RUN apt-get update -q && apt-get install -y -q --no-install-recommends gcc libc6
 WORKDIR /src
 COPY pyproject.toml hatch_build.py README.md LICENSE ./
 COPY klamm klamm
-# The wheel has the compatibility kit; the image does not.
-RUN mkdir compat \
- && python3 -m venv /opt/klamm \
+RUN python3 -m venv /opt/klamm \
  && KLAMM_REQUIRE_NATIVE=1 /opt/klamm/bin/pip install --no-cache-dir --no-compile . \
  && /opt/klamm/bin/pip uninstall -q -y pip pygments markdown-it-py mdurl \
  && cd /opt/klamm/lib/python3*/site-packages \
- && rm -rf klamm/kit zstandard/_cffi* \
+ && rm -rf zstandard/_cffi* \
  && find . \( -name '*.pyx' -o -name '*.pxd' -o -name '*.pyi' -o -name '*.c' -o -name '*.h' \) -delete \
  && find . -name '*.so' -exec strip --strip-unneeded {} +
 
