@@ -64,7 +64,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from klamm.cli.log_lines import fact_lines
+    from klamm.cli.log.lines import fact_lines
     from klamm.cli.progress import progress_bar
     from klamm.log.disk.disk import ReadOnlyDisk
     from klamm.log.tools.dump.dumping import dump

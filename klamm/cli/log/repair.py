@@ -80,7 +80,7 @@ def _locked(disk: RealDisk, paths: Sequence[str]) -> Iterator[None]:
 
 
 def _repair(args: argparse.Namespace, disk: RealDisk, paths: Sequence[str]) -> int:
-    from klamm.cli.log_verify import check, finding_lines, size_of
+    from klamm.cli.log.verify import check, finding_lines, size_of
     from klamm.cli.progress import progress_bar
     from klamm.log.disk.disk import ReadOnlyDisk
     from klamm.log.tools.repair.actions import Actions
@@ -113,7 +113,7 @@ def _finish(
     args: argparse.Namespace, reading: ReadOnlyDisk, paths: Sequence[str], actions: Actions, bad: list[Finding]
 ) -> int:
     """Check again and print the result. Returns the exit status."""
-    from klamm.cli.log_verify import check, finding_lines
+    from klamm.cli.log.verify import check, finding_lines
 
     left = bad
     if not args.dry_run:

@@ -20,8 +20,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         sub = commands.add_parser(
             name, help=line, description=line[0].upper() + line[1:] + ".", formatter_class=argparse.RawTextHelpFormatter
         )
-        importlib.import_module(f"klamm.cli.log_{name}").add_arguments(sub)
+        importlib.import_module(f"klamm.cli.log.{name}").add_arguments(sub)
 
 
 def run(args: argparse.Namespace) -> int:
-    return int(importlib.import_module(f"klamm.cli.log_{args.log_command}").run(args))
+    return int(importlib.import_module(f"klamm.cli.log.{args.log_command}").run(args))
