@@ -1,3 +1,6 @@
-"""klamm: a Kafka-compatible server in Python."""
+"""klamm is a Kafka-compatible server in Python.
+
+ARCHITECTURE.md has a map of the packages. For tests, begin with `klamm.testing`.
+"""
 
 __version__ = "0.2.0"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import json
 import platform
 
 from klamm import __version__
@@ -10,9 +11,11 @@ from klamm.kproto.release import KAFKA_RELEASE
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """No arguments."""
+    parser.add_argument("--json", action="store_true", help="print JSON")
 
 
 def run(args: argparse.Namespace) -> int:
-    print(f"klamm {__version__} (Kafka protocol {KAFKA_RELEASE}, Python {platform.python_version()})")
+    versions = {"klamm": __version__, "kafka": KAFKA_RELEASE, "python": platform.python_version()}
+    text = "klamm {klamm} (Kafka protocol {kafka}, Python {python})".format_map(versions)
+    print(json.dumps(versions) if args.json else text)
     return 0

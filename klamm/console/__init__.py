@@ -1,1 +1,5 @@
-"""The web console: an API and pages for people who develop against this broker. Imported only if it is switched on."""
+"""The web console is an API and pages without a build step (`pages/`). It is imported only if it is switched on.
+
+Begin with `api.py`, which has the paths. The console reads the metadata image, and runs the operations of
+`klamm.client` for all else.
+"""

@@ -1,1 +1,4 @@
-"""Kafka's wire format: messages, frames, record batches, error codes. No I/O, and no imports from other packages."""
+"""Kafka's wire format: messages, frames, record batches and error codes. Nothing here does I/O.
+
+Begin with `schema.py`, which explains how a class declares a message, and `records.py` for batches.
+"""

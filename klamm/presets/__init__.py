@@ -1,1 +1,4 @@
-"""Protected brokers for tests: certificates, users and tokens, and what clients need to connect."""
+"""`--secure` makes a protected broker for tests: certificates, users and tokens, and the settings for its clients.
+
+Begin with `preset.py`.
+"""

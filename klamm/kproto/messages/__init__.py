@@ -1,1 +1,4 @@
-"""Requests and responses: one module per API, with its two classes. Import only those that are needed."""
+"""Each API has one module with its request and its response. Import only those that you need.
+
+Begin with a short one, such as `heartbeat.py`.
+"""

@@ -1,1 +1,4 @@
-"""Avro schemas: parser, canonical text and compatibility, with the results and messages of Avro for Java 1.12."""
+"""Parses, prints and compares Avro schemas, with the results and messages of Avro for Java 1.12.
+
+Begin with `kind.py`.
+"""

@@ -1,1 +1,4 @@
-"""JSON Schema: parser and compatibility, with the results of Confluent's registry."""
+"""Parses and compares JSON Schemas, with the results of Confluent's registry.
+
+Begin with `kind.py`.
+"""

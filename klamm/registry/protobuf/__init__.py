@@ -1,1 +1,4 @@
-"""Protobuf schemas: parser, text, descriptors and compatibility, with the results of Confluent's registry."""
+"""Parses, prints and compares Protobuf schemas and descriptors, with the results of Confluent's registry.
+
+Begin with `kind.py`.
+"""

@@ -1,1 +1,4 @@
-"""Groups of the classic protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup."""
+"""In a classic group, the members agree on an assignment with JoinGroup and SyncGroup.
+
+Begin with `classic_group.py` for the state, and `classic_join.py` for a rebalance.
+"""

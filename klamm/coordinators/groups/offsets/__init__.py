@@ -1,1 +1,4 @@
-"""Committed offsets, for groups of every type."""
+"""Groups of every type commit their offsets here.
+
+Begin with `offset_commands.py`.
+"""

@@ -1,1 +1,4 @@
-"""Groups of the streams protocol (KIP-1071)."""
+"""In a streams group (KIP-1071), the coordinator assigns the tasks of a Kafka Streams application.
+
+Begin with `streams_heartbeat.py`.
+"""
