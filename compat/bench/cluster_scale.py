@@ -13,7 +13,7 @@ from pathlib import Path
 from compat.bench import metadata
 from compat.bench.cluster_side import CLUSTER_OVERRIDES, ClusterSide, fresh_cluster
 from compat.bench.subject import Figures
-from compat.chaos.cluster_kill.wire import active_controller, view
+from compat.harness.cluster_view import active_controller, view
 from compat.harness.waiting import wait_until
 
 PER_TOPIC = 1000

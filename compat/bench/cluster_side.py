@@ -10,9 +10,9 @@ from typing import Any, cast
 
 from compat.bench.measure import cpu_s, memory
 from compat.bench.side import KAFKA_HEAP, KAFKA_JVM, OVERRIDES, Side
-from compat.chaos.cluster_kill.loaded_cluster import SETTINGS
-from compat.chaos.cluster_kill.wire import View, view
+from compat.chaos.load import SETTINGS
 from compat.harness.cluster import ClusterTarget
+from compat.harness.cluster_view import View, view
 from compat.harness.kafka_cluster import KafkaCluster
 from compat.harness.klamm_cluster import KlammCluster
 

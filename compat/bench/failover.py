@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from compat.bench.cluster_side import ClusterSide
 from compat.bench.side import Side
 from compat.bench.subject import Figures, Length, Subject
-from compat.chaos.cluster_kill.probe import Probes
-from compat.chaos.cluster_kill.wire import active_controller, ask_any, view
+from compat.chaos.probe import Probes
 from compat.harness.cluster import NodeTarget
+from compat.harness.cluster_view import active_controller, ask_any, view
 from compat.harness.waiting import wait_until
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.kproto.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse

@@ -10,9 +10,9 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from compat.chaos.cluster_kill.loaded_cluster import SETTINGS
 from compat.chaos.cluster_kill.loop import KILL, PAUSE, ClusterKiller
-from compat.chaos.loop_command import carry_out
+from compat.chaos.command import carry_out
+from compat.chaos.load import SETTINGS
 from compat.harness.cluster import ClusterTarget
 from compat.harness.kafka_cluster import KafkaCluster
 from compat.harness.klamm_cluster import KlammCluster

@@ -12,9 +12,9 @@ import time
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from compat.chaos.cluster_kill.loaded_cluster import GROUP, LoadedCluster, spread
-from compat.chaos.cluster_kill.wire import active_controller
+from compat.chaos.load import GROUP, LoadedCluster, spread
 from compat.harness.cluster import ClusterTarget
+from compat.harness.cluster_view import active_controller
 
 AWAY_S = (0.3, 8.0)
 KILL, PAUSE = "SIGKILL", "SIGSTOP"

@@ -11,15 +11,15 @@ from typing import Any, cast
 
 import pytest
 
-from compat.chaos.cluster_kill import loaded_cluster
+from compat.chaos import load as loaded_cluster
+from compat.chaos.checker import wait_for
 from compat.chaos.cluster_kill.__main__ import cluster_of
-from compat.chaos.cluster_kill.loaded_cluster import TOPIC, spread
 from compat.chaos.cluster_kill.loop import KILL, PAUSE, ClusterKiller
 from compat.chaos.cluster_kill.replicas import differences
 from compat.chaos.cluster_kill.timed_ledger import TimedLedger
-from compat.chaos.cluster_kill.wire import Partition, View
-from compat.chaos.kill_loop.asking import wait_for
+from compat.chaos.load import TOPIC, spread
 from compat.harness.cluster import ClusterTarget
+from compat.harness.cluster_view import Partition, View
 from klamm.kproto.record_encoding import Record
 from klamm.kproto.records import build_batch
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from compat.chaos.kill_loop.ledger import Ledger
+from compat.chaos.ledger import Ledger
 
 
 class TimedLedger(Ledger):

@@ -10,8 +10,8 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from compat.chaos.command import carry_out
 from compat.chaos.kill_loop.loop import Killer
-from compat.chaos.loop_command import carry_out
 from compat.harness.targets import KafkaTarget, KlammTarget
 
 

@@ -16,9 +16,9 @@ from typing import Any, Protocol
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
-from compat.chaos.kill_loop.asking import Asking, wait_for
-from compat.chaos.kill_loop.ledger import Ledger, Reading
-from compat.chaos.kill_loop.load import (
+from compat.chaos.checker import Asking, wait_for
+from compat.chaos.ledger import Ledger, Reading
+from compat.chaos.workers import (
     KafkaPythonGroup,
     KafkaPythonProducer,
     LibrdkafkaGroup,

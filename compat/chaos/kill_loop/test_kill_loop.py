@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from compat.chaos.kill_loop.ledger import Ledger, Reading, make_value, parse_value
 from compat.chaos.kill_loop.loop import TOPIC, Killer
+from compat.chaos.ledger import Ledger, Reading, make_value, parse_value
 from compat.harness.targets import Target
 
 Entry = tuple[int, int, bytes | None]

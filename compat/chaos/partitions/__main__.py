@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from compat.chaos.loop_command import carry_out
+from compat.chaos.command import carry_out
 from compat.chaos.partitions.loop import CUTS, PARTITION_SETTINGS, Partitioner
 from compat.chaos.partitions.network import Network, missing
 from compat.harness.cluster import ClusterTarget

@@ -11,11 +11,11 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from compat.chaos.cluster_kill.loaded_cluster import GROUP, SETTINGS, LoadedCluster, spread
-from compat.chaos.cluster_kill.wire import active_controller
+from compat.chaos.load import GROUP, SETTINGS, LoadedCluster, spread
 from compat.chaos.partitions.metadata_load import NAMES, Changer, History, look
 from compat.chaos.partitions.network import Lost, Network, between
 from compat.harness.cluster import ClusterTarget
+from compat.harness.cluster_view import active_controller
 
 DURATION_S = (3.0, 12.0)
 # With Kafka's 30 s a follower that is cut from its leader alone would hold up writes for as long.

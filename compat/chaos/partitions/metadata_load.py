@@ -7,8 +7,8 @@ import threading
 import time
 from collections.abc import Sequence
 
-from compat.chaos.cluster_kill.wire import ask_any, view
 from compat.chaos.partitions.linearizable import CREATE, DELETE, LOOK, Operation, is_linearizable
+from compat.harness.cluster_view import ask_any, view
 from compat.harness.waiting import wait_until
 from klamm.kproto import errors
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse

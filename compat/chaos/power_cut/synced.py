@@ -16,11 +16,11 @@ from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
-from compat.chaos.kill_loop.asking import TIMEOUT_S
-from compat.chaos.kill_loop.ledger import Ledger
-from compat.chaos.kill_loop.load import Worker
+from compat.chaos.checker import TIMEOUT_S
 from compat.chaos.kill_loop.loop import PARTITIONS, TOPIC, Killer, Round
+from compat.chaos.ledger import Ledger
 from compat.chaos.power_cut.volume import Volume
+from compat.chaos.workers import Worker
 from compat.harness.targets import KafkaTarget, KlammTarget
 
 SETTINGS = {"log.flush.interval.messages": "1"}

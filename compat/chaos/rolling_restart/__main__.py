@@ -10,7 +10,7 @@ import sys
 from typing import Any
 
 from compat.chaos.cluster_kill.__main__ import cluster_of
-from compat.chaos.loop_command import carry_out
+from compat.chaos.command import carry_out
 from compat.chaos.rolling_restart.loop import RollingRestart
 
 

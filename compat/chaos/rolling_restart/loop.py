@@ -10,8 +10,8 @@ from typing import Any
 
 from confluent_kafka import KafkaError, KafkaException
 
-from compat.chaos.cluster_kill.loaded_cluster import GROUP, LoadedCluster
-from compat.chaos.kill_loop.load import KafkaPythonGroup, LibrdkafkaGroup
+from compat.chaos.load import GROUP, LoadedCluster
+from compat.chaos.workers import KafkaPythonGroup, LibrdkafkaGroup
 from compat.harness.cluster import ClusterTarget
 
 OTHER_GROUP = "group-kafka-python"

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from compat.chaos.cluster_kill.__main__ import cluster_of
-from compat.chaos.cluster_kill.loaded_cluster import GROUP, SETTINGS
+from compat.chaos.load import GROUP, SETTINGS
 from compat.chaos.rolling_restart.loop import OTHER_GROUP, RollingRestart
 from compat.chaos.rolling_restart.supervised import SupervisedCluster
 from compat.harness.cluster import ClusterTarget

@@ -5,9 +5,9 @@ from __future__ import annotations
 import argparse
 import sys
 
-from compat.chaos.loop_command import carry_out
-from compat.chaos.transaction_kills.loop import run
+from compat.chaos.command import carry_out
 from compat.chaos.transaction_kills.victims import SETTINGS, InTurn, OneBroker, Victims
+from compat.chaos.transaction_kills.workload import run
 from compat.harness.cluster import ClusterTarget
 from compat.harness.kafka_cluster import KafkaCluster
 from compat.harness.klamm_cluster import KlammCluster

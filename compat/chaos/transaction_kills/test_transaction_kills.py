@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from compat.chaos.transaction_kills.loop import run, violations
 from compat.chaos.transaction_kills.victims import SETTINGS, InTurn, OneBroker
+from compat.chaos.transaction_kills.workload import run, violations
 from compat.harness.klamm_cluster import KlammCluster
 from compat.harness.targets import Target
 

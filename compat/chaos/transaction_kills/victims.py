@@ -9,7 +9,7 @@ from typing import Protocol
 
 from confluent_kafka.admin import AdminClient
 
-from compat.chaos.cluster_kill import loaded_cluster
+from compat.chaos import load as loaded_cluster
 from compat.chaos.transaction_kills.member import Member
 from compat.harness.cluster import ClusterTarget
 from klamm.coordinators.runtime.partitioner import partition_for

@@ -14,7 +14,7 @@ from compat.clients.java.tools import has_caught_up
 from compat.clusters.cluster_tools.story import BROKERS, CONTROLLERS, Story
 from compat.clusters.cluster_tools.voter_records import last_leader, voter_records
 from compat.harness.cluster import NodeTarget
-from compat.harness.controller_files import directory_id, log_begins, snapshots, write_own_settings
+from compat.harness.data_dir import directory_id, log_begins, snapshots, write_own_settings
 
 FIRST, SPARE, JOINER, LATE = 101, 102, 103, 104
 """The first voter; controllers that do not vote in the beginning: one of them joins by itself (`auto.join`), one is

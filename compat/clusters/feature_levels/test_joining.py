@@ -30,7 +30,7 @@ from compat.clusters.feature_levels.two_nodes import (
 from compat.harness.cluster import NodeTarget
 from compat.harness.releases import RELEASES, ReleaseTarget
 from compat.harness.waiting import wait_until
-from compat.storage.shared_directory.brokers import Place
+from compat.storage.place import Place
 from klamm.metadata.features import default_levels, metadata_version_of
 
 pytestmark = pytest.mark.needs("java", "mvn")

@@ -15,10 +15,10 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, To
 from compat.clusters.feature_levels.at_release import KlammAt
 from compat.harness import kafka_cluster, klamm_cluster
 from compat.harness.cluster import NodeTarget
+from compat.harness.connection import Asking
 from compat.harness.releases import RELEASES
 from compat.harness.targets import KafkaTarget
 from compat.harness.waiting import wait_until
-from compat.storage.shared_directory.asking import Asking
 from klamm.kproto.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.messages.create_topics import CreateTopicsRequest

@@ -9,9 +9,9 @@ from typing import Final, Self
 
 from compat.harness import kafka_cluster
 from compat.harness.cluster import NodeTarget
+from compat.harness.connection import OF_GROUP, OF_SHARE, OF_TRANSACTION, Asking
 from compat.harness.klamm_cluster import KlammCluster
 from compat.harness.waiting import wait_until
-from compat.storage.shared_directory.asking import OF_GROUP, OF_SHARE, OF_TRANSACTION, Asking
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.uuids import uuid_text

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from compat.chaos.transaction_kills.loop import run
 from compat.chaos.transaction_kills.victims import OneBroker
+from compat.chaos.transaction_kills.workload import run
 from compat.clusters.mixed_quorum.pair import KAFKA, KLAMM, Pair
 from compat.storage.shared_directory.clients import EXPIRES, SETTINGS, TOPICS, advance_all, all_clients, begin_all
 from compat.storage.shared_directory.streams_group import INTERNAL_TOPICS

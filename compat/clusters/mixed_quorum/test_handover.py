@@ -12,7 +12,7 @@ import pytest
 
 from compat.clients.java.tools import Cli, Tools, has_caught_up
 from compat.harness.cluster import HERE
-from compat.harness.controller_files import write_own_settings
+from compat.harness.data_dir import write_own_settings
 from compat.harness.kafka_cluster import HEAP, JVM_OPTIONS, KafkaNode
 from compat.harness.kafka_jars import ROOT
 from compat.harness.targets import KlammTarget

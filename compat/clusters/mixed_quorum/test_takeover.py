@@ -16,7 +16,7 @@ from compat.clients.java.tools import Cli, Tools, has_caught_up
 from compat.clusters.cluster_tools.voter_records import voter_records
 from compat.harness import kafka_cluster, klamm_cluster
 from compat.harness.cluster import ClusterTarget, NodeTarget
-from compat.harness.controller_files import directory_id, log_begins, snapshots, write_own_settings
+from compat.harness.data_dir import directory_id, log_begins, snapshots, write_own_settings
 from compat.harness.waiting import wait_until
 
 pytestmark = pytest.mark.needs("java", "javac", "mvn")

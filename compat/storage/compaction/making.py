@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from compat.harness.targets import KafkaTarget, Target, log4j_settings
-from compat.storage.shared_directory.brokers import KlammAsKafka
+from compat.storage.place import KlammAsKafka
 
 TOPIC = "compacted"
 TOPIC_CONFIG: Mapping[str, str] = {

@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from compat.harness.targets import KafkaTarget, KlammTarget, Target
-from compat.storage.damage.asking import TIMES, TOPIC, Asking, Told, expected
 from compat.storage.damage.comparing import Difference
 from compat.storage.damage.copies import Copy, copy_sparse
 from compat.storage.damage.facts import Facts, file_facts
 from compat.storage.damage.opening import Opened
+from compat.storage.damage.responses import TIMES, TOPIC, Asking, Told, expected
 from compat.storage.damage.template import SETTINGS
 
 _CLEAN = ".kafka_cleanshutdown"

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from compat.harness.targets import KafkaTarget, KlammTarget
-from compat.storage.damage.asking import TOPIC, Asking
+from compat.storage.damage.responses import TOPIC, Asking
 
 PARTITIONS = 2
 _RECORDS = 40

@@ -19,10 +19,10 @@ from pathlib import Path
 from typing import Any
 
 from compat.clients.java.tools import Tools
+from compat.storage.consuming import LEVELS, consume
 from compat.storage.dump_log.__main__ import make_directories
 from compat.storage.dump_log.damaging import damage
-from compat.storage.shared_directory.brokers import Place
-from compat.storage.shared_directory.consuming import LEVELS, consume
+from compat.storage.place import Place
 from klamm.cli.main import main as klamm
 
 DAMAGES = 6

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from compat.storage.shared_directory.asking import OF_GROUP, Asking
+from compat.harness.connection import OF_GROUP, Asking
 from compat.storage.shared_directory.commits import Commits
 from klamm.kproto import errors
 from klamm.kproto.messages.describe_groups import DescribeGroupsRequest

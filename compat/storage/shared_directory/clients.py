@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, Protocol
 
+from compat.harness.connection import Asking
 from compat.kit.differential.run import batch
-from compat.storage.shared_directory.asking import Asking
 from compat.storage.shared_directory.classic_group import ClassicGroup
 from compat.storage.shared_directory.consumer_group import ConsumerGroup
 from compat.storage.shared_directory.share_group import ShareGroup

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from compat.storage.shared_directory.asking import OF_GROUP, Asking
+from compat.harness.connection import OF_GROUP, Asking
 from klamm.kproto import errors
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest

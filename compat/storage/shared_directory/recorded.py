@@ -15,9 +15,9 @@ import tempfile
 from pathlib import Path
 
 from compat.harness import kafka_jars
-from compat.storage.shared_directory.brokers import Place
-from compat.storage.shared_directory.maker import GROUPS, Maker
-from compat.storage.shared_directory.reading import Reading, read_all
+from compat.storage.builder import GROUPS, Maker
+from compat.storage.place import Place
+from compat.storage.reading import Reading, read_all
 
 RECORDED = kafka_jars.ROOT / "tests" / "data" / "directories"
 _READING = "reading.json"

@@ -17,12 +17,12 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
+from compat.harness.connection import Asking
 from compat.harness.ports import free_port
+from compat.storage.place import Place
+from compat.storage.reading import Reading
 from compat.storage.shared_directory import share_group, streams_group
-from compat.storage.shared_directory.asking import Asking
-from compat.storage.shared_directory.brokers import Place
 from compat.storage.shared_directory.clients import SETTINGS, TOPICS, advance_all, all_clients, begin_all
-from compat.storage.shared_directory.reading import Reading
 from compat.storage.shared_directory.recorded import RECORDED, pack
 from klamm.kproto.catalog import message_class
 from klamm.kproto.json_form import to_json

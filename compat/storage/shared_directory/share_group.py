@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from compat.storage.shared_directory.asking import GROUP as GROUP_SETTINGS
-from compat.storage.shared_directory.asking import OF_GROUP, OF_SHARE, Asking
+from compat.harness.connection import GROUP as GROUP_SETTINGS
+from compat.harness.connection import OF_GROUP, OF_SHARE, Asking
 from klamm.kproto import errors
 from klamm.kproto.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
 from klamm.kproto.messages.delete_groups import DeleteGroupsRequest

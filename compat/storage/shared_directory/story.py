@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from compat.clients.java.tools import Tools
-from compat.storage.shared_directory.asking import Asking
-from compat.storage.shared_directory.brokers import Place, Running
-from compat.storage.shared_directory.maker import GROUPS, Maker
-from compat.storage.shared_directory.reading import Reading, differences, read_all
+from compat.harness.connection import Asking
+from compat.storage.builder import GROUPS, Maker
+from compat.storage.place import Place, Running
+from compat.storage.reading import Reading, differences, read_all
 from compat.storage.shared_directory.validity import check
 
 COMPACTED = ("compacted", "both")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from compat.harness.connection import OF_GROUP, Asking
 from compat.kit.differential.cases.streams_groups import KINDS, NO_TASKS, internal, part, topology
-from compat.storage.shared_directory.asking import OF_GROUP, Asking
 from compat.storage.shared_directory.commits import Commits
 from klamm.kproto import errors
 from klamm.kproto.messages.streams_group_describe import StreamsGroupDescribeRequest

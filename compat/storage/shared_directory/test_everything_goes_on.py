@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from compat.storage.shared_directory.asking import Asking
-from compat.storage.shared_directory.brokers import Place
+from compat.harness.connection import Asking
+from compat.storage.place import Place
+from compat.storage.reading import Reading, differences, read_all
 from compat.storage.shared_directory.clients import EXPIRES, SETTINGS, TOPICS, advance_all, all_clients, begin_all
-from compat.storage.shared_directory.reading import Reading, differences, read_all
 from compat.storage.shared_directory.transactions import EXPIRING
 
 pytestmark = [pytest.mark.needs("java", "mvn"), pytest.mark.timeout(600)]

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from compat.harness.connection import Asking
 from compat.harness.waiting import wait_until
-from compat.storage.shared_directory.asking import Asking
-from compat.storage.shared_directory.brokers import Place
-from compat.storage.shared_directory.maker import GROUPS, Maker
-from compat.storage.shared_directory.reading import differences, read_all
+from compat.storage.builder import GROUPS, Maker
+from compat.storage.place import Place
+from compat.storage.reading import differences, read_all
 from compat.storage.shared_directory.recorded import RECORDED, lasting, unpack
 from compat.storage.shared_directory.recorded_state import STATES, read, running
 

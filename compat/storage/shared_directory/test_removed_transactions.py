@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from compat.storage.shared_directory.asking import EARLIEST, LATEST, Asking
-from compat.storage.shared_directory.brokers import LIVELY, Place
-from compat.storage.shared_directory.consuming import values
-from compat.storage.shared_directory.maker import TIMESTAMP
-from compat.storage.shared_directory.reading import COMMITTED, Reading, differences, read_all
+from compat.harness.connection import EARLIEST, LATEST, Asking
+from compat.storage.builder import TIMESTAMP
+from compat.storage.consuming import values
+from compat.storage.place import LIVELY, Place
+from compat.storage.reading import COMMITTED, Reading, differences, read_all
 from compat.storage.shared_directory.transactions import Producer
 from klamm.kproto import records
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import time
 from typing import Any, Final
 
+from compat.harness.connection import OF_GROUP, OF_TRANSACTION, Asking, Produced
 from compat.kit.differential.run import batch
-from compat.storage.shared_directory.asking import OF_GROUP, OF_TRANSACTION, Asking, Produced
+from compat.storage.consuming import values
 from compat.storage.shared_directory.commits import committed
-from compat.storage.shared_directory.consuming import values
 from klamm.kproto import errors
 from klamm.kproto.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from klamm.kproto.messages.add_partitions_to_txn import AddPartitionsToTxnRequest

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 import confluent_kafka
 from confluent_kafka import KafkaError, TopicPartition
 
-from compat.chaos.kill_loop.ledger import Ledger, Reading
+from compat.chaos.ledger import Ledger, Reading
 from compat.harness.waiting import wait_until
 
 TIMEOUT_S = 60.0

@@ -13,14 +13,14 @@ from functools import partial
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
-from compat.chaos.cluster_kill.probe import Probes
+from compat.chaos.checker import Asking, wait_for
 from compat.chaos.cluster_kill.replicas import differences
 from compat.chaos.cluster_kill.timed_ledger import TimedLedger
-from compat.chaos.cluster_kill.wire import view
-from compat.chaos.kill_loop.asking import Asking, wait_for
-from compat.chaos.kill_loop.ledger import Ledger, Reading
-from compat.chaos.kill_loop.load import KafkaPythonProducer, LibrdkafkaGroup, LibrdkafkaProducer, Worker
+from compat.chaos.ledger import Ledger, Reading
+from compat.chaos.probe import Probes
+from compat.chaos.workers import KafkaPythonProducer, LibrdkafkaGroup, LibrdkafkaProducer, Worker
 from compat.harness.cluster import ClusterTarget
+from compat.harness.cluster_view import view
 from compat.harness.waiting import wait_until
 
 TOPIC, PROBED = "kill-loop", "probed"

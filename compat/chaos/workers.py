@@ -15,7 +15,7 @@ import confluent_kafka
 from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 from kafka.errors import KafkaError
 
-from compat.chaos.kill_loop.ledger import Ledger, make_value
+from compat.chaos.ledger import Ledger, make_value
 
 TICK_S = 0.01
 COMMIT_EVERY_S = 0.2

@@ -16,9 +16,9 @@ import confluent_kafka
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 
+from compat.harness.connection import EARLIEST, LATEST, Asking
 from compat.kit.differential.run import batch
-from compat.storage.shared_directory.asking import EARLIEST, LATEST, Asking
-from compat.storage.shared_directory.brokers import LIVELY, Place, Running
+from compat.storage.place import LIVELY, Place, Running
 
 TIMESTAMP = 1_700_000_000_000
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")

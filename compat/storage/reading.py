@@ -12,8 +12,8 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from compat.storage.shared_directory.asking import EARLIEST, LATEST, MAX_TIMESTAMP, Asking
-from compat.storage.shared_directory.consuming import LEVELS, consume
+from compat.harness.connection import EARLIEST, LATEST, MAX_TIMESTAMP, Asking
+from compat.storage.consuming import LEVELS, consume
 from klamm.kproto import records
 from klamm.kproto.messages.describe_configs import DescribeConfigsRequest
 from klamm.kproto.messages.describe_producers import DescribeProducersRequest

@@ -11,7 +11,7 @@ import threading
 import time
 from collections.abc import Sequence
 
-from compat.chaos.cluster_kill.wire import view
+from compat.harness.cluster_view import view
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.kproto.record_encoding import Record
