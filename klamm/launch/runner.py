@@ -154,13 +154,14 @@ class Runner:
 async def serve(runner: Runner, stopping: asyncio.Event, on_ready: Callable[[], None]) -> int:
     """Run the one node of this process until `stopping` is set or it fails. Returns the exit status."""
     (node,) = runner.nodes
+    # A collection of the middle generation takes a few ms then, and the imports of the start cause few collections.
+    gc.set_threshold(50_000, 4, 500)
     try:
         if not await runner.start_unless(stopping):
             return 0
         # Everything allocated so far stays: exclude it from garbage collection.
         gc.collect()
         gc.freeze()
-        gc.set_threshold(50_000, 4, 500)  # so that a collection of the middle generation takes a few ms
         on_ready()
         await _first_of(asyncio.ensure_future(stopping.wait()), node.ended)
     finally:
