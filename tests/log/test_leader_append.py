@@ -1,14 +1,16 @@
-"""A failed append of a leader leaves nothing behind."""
+"""A leader refuses invalid batches, and a failed append leaves nothing behind."""
 
 from __future__ import annotations
 
 import errno
 import struct
+from functools import partial
 from typing import Any
 
 import pytest
 
-from klamm.kproto import records
+from klamm.kproto import errors, records
+from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import Record
 from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.log_dir import TooManyOpenFiles
@@ -70,3 +72,54 @@ def test_a_batch_that_a_waiting_producer_sends_meanwhile_is_kept(lab: Any) -> No
     assert log.log_end_offset == 3
     assert [found.base_offset for found in records.batches(log.read(0, 1 << 20, copied=True).data)] == [0, 1, 2]
     assert log.producers.has_open_transaction(1, 0)
+
+
+def _with_wrong_crc(lab: Any) -> memoryview:
+    batch = lab.batch()
+    batch[-2] ^= 1
+    return batch
+
+
+def _with_a_gap(lab: Any) -> memoryview:
+    batch = lab.batch(2)
+    struct.pack_into(">i", batch, records.ATTRIBUTES_AT + 2, 5)  # the last offset delta
+    records._update_crc(batch)
+    return batch
+
+
+def _without_a_sequence(lab: Any) -> memoryview:
+    batch = lab.batch(producer_id=0, producer_epoch=0, base_sequence=0)
+    struct.pack_into(">i", batch, records.HEADER_SIZE - 8, -1)
+    records._update_crc(batch)
+    return batch
+
+
+@pytest.mark.parametrize(
+    ("invalid", "code"),
+    [
+        (_with_wrong_crc, errors.CORRUPT_MESSAGE),
+        (_with_a_gap, errors.INVALID_RECORD),
+        (_without_a_sequence, errors.INVALID_RECORD),
+    ],
+)
+def test_the_short_check_accepts_no_invalid_batch(lab: Any, invalid: Any, code: int) -> None:
+    log = lab.open()
+    with pytest.raises(KafkaError) as refused:
+        lab.append(log, invalid(lab))
+    assert (refused.value.code, log.next_offset) == (code, 0)
+
+
+def test_producer_zero_is_a_producer_on_leader_and_follower(lab: Any) -> None:
+    leader, follower = lab.open(), lab.open(log_dir=lab.log_dir("/other"))
+    sent = partial(lab.batch, producer_id=0, producer_epoch=0, base_sequence=0)
+    lab.append(leader, sent())
+    follower.append_as_follower(bytes(leader.read(0, 1000).data))
+    assert [lab.append(log, sent()).is_duplicate for log in (leader, follower)] == [True, True]
+
+
+def test_a_coordinator_cannot_append_for_a_fenced_producer(lab: Any) -> None:
+    log = lab.open()
+    lab.append(log, lab.batch(producer_id=1, producer_epoch=3, base_sequence=0))
+    with pytest.raises(KafkaError) as refused:
+        lab.append(log, lab.batch(producer_id=1, producer_epoch=2, base_sequence=1), origin=validation.COORDINATOR)
+    assert (refused.value.code, log.next_offset) == (errors.INVALID_PRODUCER_EPOCH, 1)

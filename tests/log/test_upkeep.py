@@ -490,3 +490,10 @@ class TestTruncate:
         log.append_as_leader(lab.batch(size=300_000), 0, now_ms=lab.clock.time_ms())
         with pytest.raises(RuntimeError):
             log.truncate_to(0)
+
+
+def test_retention_by_size_leaves_a_compacted_log_alone(lab: Any) -> None:
+    log = lab.open({"cleanup.policy": "compact", "retention.bytes": 0})
+    lab.append(log)
+    log.roll()
+    assert (log.delete_old_segments(lab.clock.time_ms()), log.log_start_offset) == (0, 0)

@@ -42,6 +42,7 @@ class Trial:
     def pytest_runtestloop(self, session):
         self._measure(session.items)
         paths = set(map(str, self.sources))
+        gc.unfreeze()  # frozen objects are not listed
         for each in gc.get_objects():
             if type(each) is _CACHE and getattr(each.__wrapped__, "__module__", "").startswith("klamm."):
                 each.cache_clear()  # or a mutant would get the results of the function without the bug
