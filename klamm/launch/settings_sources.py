@@ -23,7 +23,7 @@ def resolve_providers(
     texts: Mapping[str, str], properties: Sequence[Property], environ: Mapping[str, str], overrides: Mapping[str, str]
 ) -> tuple[list[Property], dict[str, str], dict[str, str]]:
     """The three sources with the values of the providers. `texts`: the settings of all three. Raises ConfigError."""
-    from klamm.cli.config_providers import ConfigProviders
+    from klamm.launch.config_providers import ConfigProviders
 
     providers = ConfigProviders(texts, environ)
     return (
