@@ -7,7 +7,6 @@ import errno
 import logging
 import os
 from collections.abc import Mapping, Sequence
-from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from klamm.log.disk.disk import Disk, RealDisk
@@ -56,7 +55,7 @@ class NodeInProcess:
         """Raises ConfigError, LogDirError, StorageError, InvalidMetaProperties, KafkaError, ProtocolError, OSError."""
         if self.ended.done():
             self.ended = asyncio.get_running_loop().create_future()
-        self._ending = None
+        self._ending, self._stops_with_others = None, False
         config = self.plan.config()
         # Clients get a port that the system chooses.
         if self.plan.in_memory or all(endpoint.port for endpoint in config.listeners.advertised_broker[:1]):
@@ -138,8 +137,7 @@ class NodeInProcess:
 
     async def leave(self) -> None:
         if self.is_ready:
-            # The leader of the quorum would wait for a successor, although the other voters stop, too.
-            self.node.metadata.resign = partial(asyncio.sleep, 0)  # type: ignore[method-assign]
+            self._stops_with_others = True
             await self.node.leave()
 
     async def stop(self) -> None:
@@ -159,5 +157,8 @@ class NodeInProcess:
         if node is self.node and self.is_ready:
             self.is_ready = False
             failure = node.failed.result() if node.failed.done() else ""
-            self._ending = asyncio.ensure_future(node.stop() if is_clean and not failure else node.halt())
+            if is_clean and not failure:
+                self._ending = asyncio.ensure_future(node.stop(awaits_successor=not self._stops_with_others))
+            else:
+                self._ending = asyncio.ensure_future(node.halt())
             self._ending.add_done_callback(lambda _: self.ended.set_result(failure))

@@ -154,8 +154,14 @@ class Node:
 
     def _delay_reason(self) -> str:
         """Why the start takes long; empty if unknown."""
-        has_quorum = not self._has_metadata or self.metadata.is_alone or self.metadata.controller_id >= 0
-        return "" if has_quorum else no_leader(self.config, self.metadata.log.raft.history.voters.ids)
+        if not self._has_metadata or self.metadata.is_alone:
+            return ""
+        raft = self.metadata.log.raft
+        # The leader of the last run stays in quorum-state, also if it is gone.
+        has_leader = self.metadata.controller_id >= 0 and (
+            raft.leader_high_watermark > 0 or raft.leader_id == self.node_id
+        )
+        return "" if has_leader else no_leader(self.config, raft.history.voters.ids)
 
     def _disk_io(self, name: str, threads: int) -> IoThread:
         return InlineIo() if self._disk.is_memory and self._new_io is None else self.runtime.new_io(name, threads)
@@ -360,12 +366,16 @@ class Node:
         except KafkaError as error:
             log.warning("controlled shutdown failed, stopping anyway: %s", error)
 
-    async def stop(self) -> None:
-        """Stop cleanly: close connections, write and sync all data, and mark the logs as clean."""
+    async def stop(self, *, awaits_successor: bool = True) -> None:
+        """Stop cleanly: close connections, write and sync all data, and mark the logs as clean.
+
+        `awaits_successor` is false if the other voters stop, too: then none of them can lead the quorum next.
+        """
         await self.leave()
         await self._stop_services()
         self._leave_cluster()
-        await self.metadata.resign()
+        if awaits_successor:
+            await self.metadata.resign()
         await self._close_listeners()
         self.metadata.close()
         self.log_dirs.close(self.broker_epoch)

@@ -1,14 +1,21 @@
 """Clusters that have run are started again: in the other layout, as a copy, or after a node has lost its disk."""
 
+import asyncio
+import json
 import shutil
 import time
 
 import pytest
 from confluent_kafka import Producer
 
+from compat.harness.waiting import eventually
 from klamm.client import offsets
 from klamm.client.blocking import Client
 from klamm.launch.directories import ClusterDirectory
+from klamm.launch.node import NodeInProcess
+from klamm.launch.plan import plan_cluster
+from klamm.launch.spec import ClusterSpec
+from klamm.server import start_watch
 from klamm.testing import Cluster, ClusterError
 from tests.cli.test_start_command import started
 from tests.launch.test_directories import assert_refused, contents
@@ -107,3 +114,15 @@ def test_feature_levels_of_a_later_start_cause_a_warning(tmp_path, caplog):
         assert "only apply to a new cluster" not in caplog.text
         Cluster(data_dir=tmp_path, release_version=release).start().stop()
     assert "metadata.version is 27, not" in caplog.text
+
+
+async def test_a_follower_that_starts_alone_says_what_it_waits_for(filled, tmp_path, caplog, monkeypatch):
+    monkeypatch.setattr(start_watch, "FIRST_MS", 10)
+    copy = shutil.copytree(filled, tmp_path / "d")
+    plan = plan_cluster(ClusterSpec(3, data_dir=str(copy), port=0), {})
+    leader = json.loads((copy / "node-1/data/__cluster_metadata-0/quorum-state").read_text())["leaderId"]
+    with plan.open_directory():
+        starting = asyncio.ensure_future(NodeInProcess(plan.nodes[leader % 3]).start())
+        await eventually(lambda: "a majority of the controllers 1, 2, 3 must be running" in caplog.text)
+        starting.cancel()
+        await asyncio.wait([starting])
