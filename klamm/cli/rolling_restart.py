@@ -8,7 +8,6 @@ that the quorum elects a new leader only once.
 from __future__ import annotations
 
 import asyncio
-import signal
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -17,12 +16,11 @@ from klamm.cli.client_access import OPEN, Access
 from klamm.kproto.errors import KafkaError, ProtocolError
 
 if TYPE_CHECKING:
-    from klamm.cli.node_process import NodeProcess
+    from klamm.launch.child import NodeProcess
     from klamm.server.config.addresses import Address
 
 RECOVERY_TIMEOUT_S: Final = 600.0
 """How long replicas can take to catch up after a restart."""
-_POLL_S: Final = 0.02
 _CHECK_S: Final = 0.25
 _RESPONSE_TIMEOUT_S: Final = 10.0
 
@@ -70,16 +68,21 @@ class Aborted(Exception):
 
 
 class RollingRestart:
-    """Runs one restart at a time. `log` gets lines for people; `on_change` is called when `state` changes."""
+    """Runs one restart at a time. `log` gets lines for people; `on_change` is called when `state` changes.
+
+    `restart` stops a node cleanly, starts it, and returns whether it serves again.
+    """
 
     def __init__(
         self,
         nodes: Sequence[NodeProcess],
+        restart: Callable[[NodeProcess], Awaitable[bool]],
         check_health: HealthCheck,
         log: Callable[[str], None],
         on_change: Callable[[], None],
     ) -> None:
         self._nodes = nodes
+        self._restart = restart
         self._check_health = check_health
         self._log = log
         self._on_change = on_change
@@ -94,8 +97,8 @@ class RollingRestart:
         """For programs. `number`: restarts that have ended. `node`: the one that is restarted now, or null."""
         return {
             "number": self._number,
-            "node": None if self._current is None else self._current.node_id,
-            "left": [node.node_id for node in self._left],
+            "node": None if self._current is None else self._current.plan.node_id,
+            "left": [node.plan.node_id for node in self._left],
             "error": self._error,
         }
 
@@ -128,34 +131,25 @@ class RollingRestart:
         # Brokers before dedicated controllers, as when the cluster stops.
         self._left = sorted(
             self._nodes,
-            key=lambda node: (node.node_id == health.controller_id, node.node.node.roles == ("controller",)),
+            key=lambda node: (node.plan.node_id == health.controller_id, "broker" not in node.plan.roles),
         )
         while self._left:
             node = self._current = self._left.pop(0)
             self._on_change()
             stopped = time.monotonic()
-            await self._restart(node)
+            if not await self._restart(node):
+                raise Aborted(f"{node.name} did not start again")
             back = time.monotonic()
             await self._await_recovery(node, back)
             recovery_s = time.monotonic() - back
             self._log(f"{node.name} was down for {back - stopped:.1f} s, cluster healthy {recovery_s:.1f} s later")
-
-    async def _restart(self, node: NodeProcess) -> None:
-        """Stop a node cleanly and wait until it serves again."""
-        before = node.process
-        node.is_restarting = True
-        node.send(signal.SIGTERM)
-        while node.process is before or not node.is_ready:
-            if node.has_ended:
-                raise Aborted(f"{node.name} did not start again")
-            await asyncio.sleep(_POLL_S)
 
     async def _await_recovery(self, node: NodeProcess, back: float) -> None:
         """Wait until the cluster is healthy and, if the node is a voter, it fetches from the quorum's leader."""
         while True:
             health = await self._check_health()
             since_ms = (time.monotonic() - back) * 1000
-            if not health.problems and health.fetched_ms_ago.get(node.node_id, 0) <= since_ms:
+            if not health.problems and health.fetched_ms_ago.get(node.plan.node_id, 0) <= since_ms:
                 return
             if since_ms > RECOVERY_TIMEOUT_S * 1000:
                 problems = health.problems or "it does not fetch from the quorum"

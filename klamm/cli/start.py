@@ -15,8 +15,7 @@ from klamm.launch.logs import configure
 from klamm.launch.node import NodeInProcess
 from klamm.launch.plan import ClusterPlan, plan_cluster
 from klamm.launch.runner import Runner, run_main, serve
-from klamm.launch.spec import DEFAULT_DATA_DIR as DEFAULT_DATA_DIR
-from klamm.launch.spec import DEFAULT_SECURE_DIR, SERVICE_PORTS, SHARED, ClusterSpec
+from klamm.launch.spec import DEFAULT_DATA_DIR, DEFAULT_SECURE_DIR, SERVICE_PORTS, SHARED, ClusterSpec
 from klamm.server.config.broker_config import parse_overrides
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.environment import log_level_from

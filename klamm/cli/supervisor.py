@@ -17,10 +17,9 @@ from functools import partial
 from typing import Any, Final
 
 from klamm.cli.client_access import OPEN, Access
-from klamm.cli.node_process import NodeProcess
 from klamm.cli.ready_file import write_ready
 from klamm.cli.rolling_restart import Health, RollingRestart, check_health
-from klamm.launch.child import NodeProcess as Child
+from klamm.launch.child import NodeProcess
 from klamm.launch.directories import STATE_FILE
 from klamm.launch.plan import ClusterPlan
 from klamm.launch.runner import NodeEnded, Runner
@@ -48,9 +47,10 @@ class Supervisor:
         log_format: str = "text",
         log_level: str = "info",
     ) -> None:
-        children = [Child(node, self._write, log_format, log_level) for node in plan.nodes]
-        self.runner = Runner(plan, children)
-        self.nodes = [NodeProcess(child) for child in children]
+        self.nodes = [NodeProcess(node, self._write, log_format, log_level) for node in plan.nodes]
+        self.runner = Runner(plan, self.nodes)
+        self._restarting: dict[NodeProcess, asyncio.Future[bool]] = {}
+        """The node that a rolling restart has stopped, and whether it serves again."""
         self._on_change, self._is_json = on_change, log_format == "json"
         self._output_lock = threading.Lock()
         self._stopping = asyncio.Event()
@@ -58,7 +58,7 @@ class Supervisor:
         self._status = 0
         self._rolling: RollingRestart | None = None
         if not plan.spec.memory:
-            self._rolling = RollingRestart(self.nodes, self._check_health, self._log, self._notify)
+            self._rolling = RollingRestart(self.nodes, self._restart, self._check_health, self._log, self._notify)
 
     async def run(self) -> int:
         """Start all nodes and wait until all have ended. Returns the exit status: 0 after a clean stop."""
@@ -120,32 +120,40 @@ class Supervisor:
 
     async def _keep_running(self, node: NodeProcess) -> None:
         """Wait for the end of a node that serves, and start it again if it should be."""
-        child, short_runs, started = node.child, 0, time.monotonic()
+        short_runs, started = 0, time.monotonic()
         while True:
-            failure = await asyncio.shield(child.ended)
+            failure = await asyncio.shield(node.ended)
             if self._stopping.is_set():
                 self._report_failure(failure)
                 break
-            is_short = time.monotonic() - started < SHORT_RUN_S and not node.is_restarting
+            is_back = self._restarting.pop(node, None)
+            is_short = time.monotonic() - started < SHORT_RUN_S and is_back is None
             short_runs = short_runs + 1 if is_short else 0
-            if not await self._await_restart(node, min(RESTART_DELAY_S * 2.0**short_runs, RESTART_DELAY_MAX_S)):
+            if is_back is not None:
+                self._notify()
+            elif not await self._await_restart(node, min(RESTART_DELAY_S * 2.0**short_runs, RESTART_DELAY_MAX_S)):
                 break
             started = time.monotonic()
             with contextlib.suppress(NodeEnded):
-                await child.start()
+                await node.start()
                 self._log(f"{node.name} is ready again")
                 self._notify()
-        node.has_ended = True
+            if is_back is not None and not is_back.cancelled():
+                is_back.set_result(node.is_ready)
+
+    async def _restart(self, node: NodeProcess) -> bool:
+        if not node.is_ready:
+            return False
+        is_back: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+        self._restarting[node] = is_back
+        await node.stop()
+        return await is_back
 
     async def _await_restart(self, node: NodeProcess, delay_s: float) -> bool:
-        """Report the end of a node. Returns whether it is to start again now."""
-        if node.is_restarting:
-            node.is_restarting = False
-            self._notify()
-            return True
+        """Report the death of a node. Returns whether it is to start again now."""
         is_restarted = self.runner.plan.spec.restart
         then = f"; restarting in {delay_s:g} s" if is_restarted else ""
-        self._log(f"{node.name} ended with {processes.status_text(node.child.status)}{then}")
+        self._log(f"{node.name} ended with {processes.status_text(node.status)}{then}")
         self._notify()
         if is_restarted:
             with contextlib.suppress(TimeoutError):

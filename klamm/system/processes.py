@@ -48,6 +48,12 @@ def on_user_signal(callback: Callable[[], object]) -> None:
         asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, callback)
 
 
+def send_user_signal(pid: int) -> None:
+    """Have another process call the callback of its `on_user_signal`. Raises OSError."""
+    if sys.platform != "win32":
+        os.kill(pid, signal.SIGUSR1)
+
+
 def has_parent_pipe() -> bool:
     """Whether the standard input is a pipe or a socket. Anything else does not close with the parent."""
     try:

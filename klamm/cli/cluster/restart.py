@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import json
 import os
-import signal
 import sys
 import time
 from typing import Any, Final
@@ -22,7 +21,7 @@ examples:
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    from klamm.cli.start import DEFAULT_DATA_DIR
+    from klamm.launch.spec import DEFAULT_DATA_DIR
 
     parser.epilog = _EPILOG
     parser.add_argument(
@@ -35,6 +34,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from klamm.launch.directories import STATE_FILE, is_in_use
+    from klamm.system.processes import send_user_signal
 
     state_file = os.path.join(args.data_dir, STATE_FILE)
     # The process with the lock wrote the file, so the process id in it is valid.
@@ -49,7 +49,7 @@ def run(args: argparse.Namespace) -> int:
     if before["node"] is not None:
         print(f"klamm: a restart is already running, at node {before['node']}", file=sys.stderr)
         return 1
-    os.kill(state["pid"], signal.SIGUSR1)
+    send_user_signal(state["pid"])
     shown = None
     while (now := _read(state_file)["restart"])["number"] == before["number"]:
         if now["node"] not in (None, shown):
