@@ -90,7 +90,7 @@ def _truncate_too_little() -> AbstractContextManager[object]:
 
 def _a_lost_directory_stays_lost() -> AbstractContextManager[object]:
     """A replica whose log directory was replaced has no place on its broker."""
-    usual = log_dirs.candidates
+    usual = log_dirs.LogDirs._candidates
 
     def candidates(dirs: log_dirs.LogDirs, topic: str, partition: int, directory_id: bytes | None) -> list[LogDir]:
         found = usual(dirs, topic, partition, directory_id)
@@ -98,7 +98,7 @@ def _a_lost_directory_stays_lost() -> AbstractContextManager[object]:
             return found
         return [directory for directory in found if dirs.directory_ids[directory.path] == directory_id]
 
-    return mock.patch.object(log_dirs, "candidates", candidates)
+    return mock.patch.object(log_dirs.LogDirs, "_candidates", candidates)
 
 
 def _a_header_is_believed() -> AbstractContextManager[object]:

@@ -30,7 +30,7 @@ CAUGHT: dict[str, tuple[str, int, int]] = {
     "do not wait for stable offsets": ("groups", 6, 30),
     "assign a partition before it is revoked": ("groups", 26, 40),
     "accept offsets from removed members": ("groups", 11, 40),
-    "fence no producer": ("groups", 14, 40),
+    "fence no producer": ("groups", 58, 40),
     "forget the updates of share partitions": ("shares", 0, 20),
     "acknowledge schemas before their commit": ("registrations", 4, 20),
 }
