@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import threading
 from pathlib import Path
 
@@ -50,8 +51,12 @@ AS_BOB = {
 }
 
 
-@pytest.mark.parametrize(("brokers", "controllers", "protection"), [(3, 0, []), (2, 1, PROTECTED)])
-def test_clients_do_not_notice(tmp_path: Path, brokers: int, controllers: int, protection: list[str]) -> None:
+@pytest.mark.parametrize(
+    ("brokers", "controllers", "protection", "output"), [(3, 0, [], []), (2, 1, PROTECTED, ["--json"])]
+)
+def test_clients_do_not_notice(
+    tmp_path: Path, brokers: int, controllers: int, protection: list[str], output: list[str]
+) -> None:
     counts = [
         "--brokers",
         str(brokers),
@@ -64,12 +69,12 @@ def test_clients_do_not_notice(tmp_path: Path, brokers: int, controllers: int, p
     with started(tmp_path, "--data-dir", "d", *counts) as (process, ready):
         client = {"bootstrap_servers": ready["bootstrap_servers"], **(AS_BOB if protection else {})}
         with Load(client) as load:
-            done = run_here("cluster", "restart", "--data-dir", str(tmp_path / "d"))
+            done = run_here("cluster", "restart", "--data-dir", str(tmp_path / "d"), *output)
         assert done.returncode == 0, done.stderr
-        *restarted, last = done.stdout.splitlines()
+        *restarted, last = (done.stderr + done.stdout if output else done.stdout).splitlines()
         nodes = sorted(row["id"] for row in ready["nodes"])
         assert sorted(line.split(",")[0] for line in restarted) == sorted(f"restarting node {n}" for n in nodes)
-        assert last == f"restarted all {len(nodes)} nodes"
+        assert last == (json.dumps({"restarted": nodes}) if output else f"restarted all {len(nodes)} nodes")
         assert load.refused == []
         consumer = KafkaConsumer("t", **client, auto_offset_reset="earliest", fetch_max_wait_ms=10)
         assert {int(next(consumer).value) for _ in range(load.count)} == set(range(load.count))

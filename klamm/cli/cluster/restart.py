@@ -30,6 +30,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         default=DEFAULT_DATA_DIR,
         help=f"the --data-dir of the running cluster (default: ./{DEFAULT_DATA_DIR})",
     )
+    parser.add_argument("--json", action="store_true", help="print the restarted nodes as JSON")
 
 
 def run(args: argparse.Namespace) -> int:
@@ -51,10 +52,11 @@ def run(args: argparse.Namespace) -> int:
         return 1
     send_user_signal(state["pid"])
     shown = None
+    progress = sys.stderr if args.json else sys.stdout
     while (now := _read(state_file)["restart"])["number"] == before["number"]:
         if now["node"] not in (None, shown):
             shown = now["node"]
-            print(f"restarting node {shown}, {len(now['left'])} left", flush=True)
+            print(f"restarting node {shown}, {len(now['left'])} left", file=progress, flush=True)
         if not is_in_use(args.data_dir):
             print("klamm: the cluster was stopped during the restart", file=sys.stderr)
             return 1
@@ -62,7 +64,8 @@ def run(args: argparse.Namespace) -> int:
     if now["error"]:
         print(f"klamm: {now['error']}", file=sys.stderr)
         return 1
-    print(f"restarted all {len(state['nodes'])} nodes")
+    nodes = sorted(node["id"] for node in state["nodes"])
+    print(json.dumps({"restarted": nodes}) if args.json else f"restarted all {len(nodes)} nodes")
     return 0
 
 
