@@ -33,7 +33,7 @@ SYSTEM_CALLS = re.compile(
     r"|\bos\.(?:pread|pwrite|fsync|posix_\w+|statvfs|sysconf|getppid|fork|kill|killpg|setsid|O_DIRECTORY)\b"
     r"|\bmmap\.mmap\(|\bSO_REUSE\w+|\bstart_new_session\b|\badd_signal_handler\b"
 )
-SYSTEM_ALLOWED = ("system/", "cli/", "testing/", "launch/", "metrics/process_metrics.py")
+SYSTEM_ALLOWED = ("system/", "cli/record_streams.py")
 # A node must know its threads and its long work, to stop them and to say whether it is idle.
 OWN_WORK = re.compile(
     r"\bthreading\.Thread\(|\bto_thread\(|\brun_in_executor\(|Executor\(|\b(?:Steps|ThreadIo|LanesIo)\("

@@ -7,13 +7,13 @@ import asyncio
 import contextlib
 import gc
 import json
-import signal
 import sys
 from collections.abc import Callable, Coroutine
 from typing import IO, TYPE_CHECKING
 
 from klamm.cli.ready_file import prepare_ready_file, write_ready
 from klamm.launch.own_files import has_other_data, is_trace
+from klamm.system.processes import on_stop, on_user_signal
 
 if TYPE_CHECKING:
     from klamm.cli.client_access import Access
@@ -292,12 +292,10 @@ class _Output:
 
 async def _run_until_stopped(args: argparse.Namespace, proxy: Proxy, clock: Clock, record: IO[str] | None) -> None:
     """Print the address, and wait for a signal to stop. SIGUSR1 releases what `hold` rules hold."""
-    loop = asyncio.get_running_loop()
     stop = asyncio.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, stop.set)
+    on_stop(stop.set)
     if proxy.faults is not None:
-        loop.add_signal_handler(signal.SIGUSR1, proxy.faults.release)
+        on_user_signal(proxy.faults.release)
     if args.ready_file:
         write_ready(args.ready_file, {"bootstrap_servers": proxy.address})
     listening = {"event": "listening", "address": proxy.address, "to": args.to}

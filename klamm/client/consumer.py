@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from klamm.client.groups import CONSUMER, assigned_partitions, commit_offsets, committed_offsets
 from klamm.client.offsets import EARLIEST, LATEST, Position, find_positions
-from klamm.client.operation import Backoff, FindLeaders, Operation, TopicPartition
+from klamm.client.operation import Backoff, FindLeaders, Operation
 from klamm.client.reading import Consumed, Reader
 from klamm.client.routing import by_topic, partitions_of, send_to_coordinator
 from klamm.client.topics import await_topics
@@ -22,6 +22,7 @@ from klamm.kproto.messages.heartbeat import HeartbeatRequest
 from klamm.kproto.messages.join_group import JoinGroupRequest
 from klamm.kproto.messages.leave_group import LeaveGroupRequest
 from klamm.kproto.messages.sync_group import SyncGroupRequest
+from klamm.kproto.request import TopicPartition
 
 _SESSION_MS: Final = 45_000
 _REBALANCE_MS: Final = 20_000

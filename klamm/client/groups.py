@@ -6,16 +6,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from klamm.client.offsets import Position, find_positions, log_ranges
-from klamm.client.operation import (
-    Backoff,
-    FindCoordinator,
-    FindCoordinators,
-    Operation,
-    Send,
-    TopicPartition,
-    check,
-    error_of,
-)
+from klamm.client.operation import Backoff, FindCoordinator, FindCoordinators, Operation, Send, check, error_of
 from klamm.client.routing import COORDINATOR_MOVED, by_topic, send_to_coordinator
 from klamm.kproto import errors
 from klamm.kproto.catalog import message_class
@@ -30,6 +21,7 @@ from klamm.kproto.messages.list_groups import ListGroupsRequest
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.kproto.messages.offset_delete import OffsetDeleteRequest
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
+from klamm.kproto.request import TopicPartition
 
 CLASSIC, CONSUMER, SHARE, STREAMS = "classic", "consumer", "share", "streams"
 """The types of groups. CONSUMER is also the protocol of classic groups that read topics."""

@@ -12,7 +12,6 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 Operation = Generator[Any, Any, R]
-TopicPartition = tuple[str, int]
 
 ANY_BROKER: Final = -2
 CONTROLLER: Final = -3

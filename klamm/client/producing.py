@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from klamm.client.operation import ANY_BROKER, TIMEOUT_MS, Backoff, Offload, Operation, Send, TopicPartition, check
+from klamm.client.operation import ANY_BROKER, TIMEOUT_MS, Backoff, Offload, Operation, Send, check
 from klamm.client.routing import COORDINATOR_MOVED, LEADER_MOVED, NO_RESPONSE, ForLeaders, find_topic, send_to_leaders
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -15,6 +15,7 @@ from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.murmur2 import murmur2
 from klamm.kproto.records import NO_SEQUENCE, Headers, Record, add_sequence, build_batch
+from klamm.kproto.request import TopicPartition
 
 _BY_NAME: Final = 12
 """The last version of Produce with names of topics instead of ids."""

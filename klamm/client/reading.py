@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from klamm.client.offsets import EARLIEST, list_offsets
-from klamm.client.operation import Backoff, FindLeaders, Offload, Operation, TopicPartition
+from klamm.client.operation import Backoff, FindLeaders, Offload, Operation
 from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, ForLeaders, is_retried, send_once, send_to_leaders
 from klamm.kproto import errors, records
 from klamm.kproto.compression import DecompressedTooLarge
@@ -16,6 +16,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.record_encoding import decode_records
 from klamm.kproto.records import Batch, Record
+from klamm.kproto.request import TopicPartition
 
 ABORTED, PENDING = "aborted", "pending"
 """States of a transaction that is not known to be committed."""

@@ -14,13 +14,13 @@ from klamm.client.operation import (
     Operation,
     Send,
     TopicLeaders,
-    TopicPartition,
     check,
     error_of,
 )
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.metadata import MetadataRequest
+from klamm.kproto.request import TopicPartition
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message

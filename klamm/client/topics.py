@@ -7,17 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from klamm.client.configs import TOPIC, TOPIC_SOURCE, alter_configs, describe_configs
-from klamm.client.operation import (
-    ANY_BROKER,
-    TIMEOUT_MS,
-    Backoff,
-    FindLeaders,
-    Operation,
-    Send,
-    TopicPartition,
-    check,
-    error_of,
-)
+from klamm.client.operation import ANY_BROKER, TIMEOUT_MS, Backoff, FindLeaders, Operation, Send, check, error_of
 from klamm.client.routing import (
     LEADER_MOVED,
     NO_RESPONSE,
@@ -37,6 +27,7 @@ from klamm.kproto.messages.delete_topics import DeleteTopicsRequest
 from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest
 from klamm.kproto.messages.describe_topic_partitions import DescribeTopicPartitionsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
+from klamm.kproto.request import TopicPartition
 from klamm.kproto.uuids import uuid_text
 
 _DELETE_BY_NAME: Final = 5

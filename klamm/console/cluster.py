@@ -10,7 +10,7 @@ from klamm.console.errors import ConsoleError
 from klamm.server.cluster_client import ClusterClient
 
 if TYPE_CHECKING:
-    from klamm.client.operation import TopicPartition
+    from klamm.kproto.request import TopicPartition
     from klamm.metadata.image.topics import TopicImage
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker

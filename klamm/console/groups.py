@@ -13,9 +13,10 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
-    from klamm.client.operation import Operation, TopicPartition
+    from klamm.client.operation import Operation
     from klamm.console.cluster import Cluster
     from klamm.console.parameters import Parameters
+    from klamm.kproto.request import TopicPartition
     from klamm.runtime.steps import Work
 
 Json = dict[str, Any]

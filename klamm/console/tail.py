@@ -15,11 +15,11 @@ from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import in_parts
 
 if TYPE_CHECKING:
-    from klamm.client.operation import TopicPartition
     from klamm.console.cluster import Cluster
     from klamm.console.record_filter import Test
     from klamm.console.request_observer import RequestObserver
     from klamm.console.schemas import Schemas
+    from klamm.kproto.request import TopicPartition
     from klamm.runtime.steps import Work
 
 Json = dict[str, Any]

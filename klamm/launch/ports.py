@@ -18,6 +18,7 @@ from klamm.log.disk.disk import RealDisk
 from klamm.runtime.network import Listening, TcpNetwork, TlsContext
 from klamm.server.config.addresses import PORT_MAX
 from klamm.server.config.profiles import DEFAULT_HOST
+from klamm.system.calls import SYSTEM
 from klamm.system.tcp import TcpListening, cannot_listen, not_a_host
 
 log = logging.getLogger(__name__)
@@ -134,10 +135,9 @@ def _bound(host: str, port: int, *, is_shared: bool) -> socket.socket:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     bound = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)  # asyncio needs it to set TCP_NODELAY
     try:
-        # Without SO_REUSEPORT, another process can take the port before the node listens.
-        if is_shared and hasattr(socket, "SO_REUSEPORT"):
-            bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
-        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if is_shared:  # otherwise another process can take the port before the node listens
+            SYSTEM.allow_sharing(bound)
+        SYSTEM.allow_rebinding(bound)
         bound.setblocking(False)
         bound.bind((host, port))
     except (OSError, TypeError) as error:  # TypeError: the name of the host cannot be encoded

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import gc
-import os
-import resource
-import sys
 import threading
+from mmap import PAGESIZE
+from time import process_time, thread_time
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.log.disk.disk import RealDisk
 from klamm.metrics.page import labels
+from klamm.system.calls import SYSTEM
 
 if TYPE_CHECKING:
     from klamm.metrics.page import Page
@@ -18,14 +18,15 @@ if TYPE_CHECKING:
     from klamm.runtime.clock import Clock
 
 _HEAP: Final = labels(area="heap")
-_THREAD: Final = getattr(resource, "RUSAGE_THREAD", resource.RUSAGE_SELF)
+_TICKS_PER_S: Final = 100
+"""The unit of times in /proc."""
 
 
 class ProcessMetrics:
     def __init__(self, clock: Clock, rates: Rates) -> None:
         self._clock, self._rates = clock, rates
         self._disk = RealDisk()
-        self._loop_start_s = self._loop_s()
+        self._loop_start_s = thread_time()
         self._collections = 0
         self._collecting_ms = self._collection_start_ms = 0.0
 
@@ -45,18 +46,17 @@ class ProcessMetrics:
 
     def write(self, page: Page) -> None:
         """Must be called on the thread of the event loop."""
-        idle = max(1.0 - self._rates.per_second("loop", self._loop_s() - self._loop_start_s), 0.0)
+        idle = max(1.0 - self._rates.per_second("loop", thread_time() - self._loop_start_s), 0.0)
         text = "The share of time in which the event loop is idle"
         page.add("kafka_network_socketserver_networkprocessoravgidle_percent", text, idle)
         page.add("kafka_network_socketserver_networkprocessoravgidlepercent", text, idle)
         page.add("kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent", text, idle)
         page.add("kafka_server_kafkarequesthandlerpool_requesthandleravgidlepercent_oneminuterate", text, idle)
-        usage = resource.getrusage(resource.RUSAGE_SELF)
-        page.add("process_cpu_seconds_total", "CPU time", usage.ru_utime + usage.ru_stime)
-        page.add("process_max_fds", "The limit of open file descriptors", resource.getrlimit(resource.RLIMIT_NOFILE)[0])
-        memory = usage.ru_maxrss * (1 if sys.platform == "darwin" else 1024)  # bytes on macOS, KiB elsewhere
+        page.add("process_cpu_seconds_total", "CPU time", process_time())
+        page.add("process_max_fds", "The limit of open file descriptors", SYSTEM.descriptor_limit())
+        memory = SYSTEM.peak_memory()
         try:
-            memory = int(self._disk.read("/proc/self/statm").split()[1]) * os.sysconf("SC_PAGE_SIZE")
+            memory = int(self._disk.read("/proc/self/statm").split()[1]) * PAGESIZE
             page.add("process_open_fds", "Open file descriptors", len(self._disk.list_directory("/proc/self/fd")))
             page.add("process_start_time_seconds", "Start of the process since 1970", self._start_s())
             self._write_disk(page)
@@ -65,7 +65,7 @@ class ProcessMetrics:
         page.add("process_resident_memory_bytes", "Resident memory", memory)
         for name in ("jvm_memory_used_bytes", "jvm_memory_bytes_used", "jvm_memory_bytes_committed"):
             page.add(name, "Resident memory of the Python process", [(_HEAP, float(memory))])
-        limit = float(os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"))
+        limit = float(SYSTEM.machine_memory())
         page.add("jvm_memory_bytes_max", "Memory of the machine", [(_HEAP, limit)])
         threads = threading.enumerate()
         page.add("jvm_threads_current", "Threads of the Python process", len(threads))
@@ -86,9 +86,4 @@ class ProcessMetrics:
     def _start_s(self) -> float:
         after_name = self._disk.read("/proc/self/stat").rpartition(b")")[2].split()
         uptime_s = float(self._disk.read("/proc/uptime").split()[0])
-        return self._clock.time_ms() / 1000 - uptime_s + int(after_name[19]) / os.sysconf("SC_CLK_TCK")
-
-    def _loop_s(self) -> float:
-        """The CPU time of this thread."""
-        usage = resource.getrusage(_THREAD)
-        return usage.ru_utime + usage.ru_stime
+        return self._clock.time_ms() / 1000 - uptime_s + int(after_name[19]) / _TICKS_PER_S

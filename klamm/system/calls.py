@@ -57,8 +57,17 @@ class System(Protocol):
     def reserve_memory(self, size: int, /) -> mmap.mmap:
         """A writable buffer in which only the pages that are written to use memory."""
 
+    def peak_memory(self) -> int:
+        """The most bytes that this process has had resident."""
+
+    def machine_memory(self) -> int:
+        """The bytes of physical memory."""
+
     def allow_rebinding(self, unbound: socket.socket, /) -> None:
         """Let a socket take a port that has only closing connections left, but not one that a server listens on."""
+
+    def allow_sharing(self, unbound: socket.socket, /) -> None:
+        """Let several sockets that ask for it bind one port, if the system can."""
 
     def descriptor_limit(self) -> int:
         """How many files and sockets this process may have open."""

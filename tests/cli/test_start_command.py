@@ -297,7 +297,7 @@ def test_a_cluster_from_a_spec_in_memory_leaves_no_file(tmp_path: Path) -> None:
 
 def test_version_and_help() -> None:
     versions = json.loads(run_here("version", "--json").stdout)
-    assert versions["kafka"] == "4.4.0" and run_here("version").stdout.startswith(f"klamm {versions['klamm']} ")
+    assert versions["kafka"] == "4.4" and run_here("version").stdout.startswith(f"klamm {versions['klamm']} ")
     top = run_here("--help").stdout
     assert all(command in top for command in ("start", "format", "cluster", "kproto", "version"))
     assert "--ready-file" in run_here("start", "--help").stdout

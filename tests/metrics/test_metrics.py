@@ -26,10 +26,10 @@ from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.log.disk.disk import RealDisk
 from klamm.metadata.features import SUPPORTED
-from klamm.metrics import process_metrics
 from klamm.metrics.page import Page
 from klamm.metrics.partition_metrics import PartitionMetrics
 from klamm.runtime.steps import Work
+from klamm.system import posix
 from tests.loop_watchdog import LoopWatchdog
 from tests.served_node import ServedNode, served_node
 
@@ -188,9 +188,9 @@ async def test_values(served: ServedNode) -> None:
 async def test_memory_without_proc(
     served: ServedNode, platform: str, unit: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    usage = SimpleNamespace(ru_maxrss=50_000, ru_utime=1.0, ru_stime=1.0)
-    monkeypatch.setattr(process_metrics.resource, "getrusage", lambda _: usage)
-    monkeypatch.setattr(process_metrics, "sys", SimpleNamespace(platform=platform))
+    usage = SimpleNamespace(ru_maxrss=50_000)
+    monkeypatch.setattr(posix.resource, "getrusage", lambda _: usage)
+    monkeypatch.setattr(posix, "sys", SimpleNamespace(platform=platform))
     monkeypatch.setattr(RealDisk, "read", lambda _, path: Path("/nowhere", path.lstrip("/")).read_bytes())
     assert value(await scrape(served), "process_resident_memory_bytes") == 50_000 * unit
 

@@ -14,10 +14,10 @@ from klamm.cli.kafka_tools.options import ToolError, integer
 from klamm.client import groups
 from klamm.client.blocking import Client, ConnectionFailed
 from klamm.client.offsets import Position, list_offsets
-from klamm.client.operation import TopicPartition
 from klamm.client.routing import NoSuchPartition, partitions_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.request import TopicPartition
 from klamm.system.text_files import decode_leniently
 
 SCENARIOS: Final = {
