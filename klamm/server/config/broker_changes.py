@@ -26,7 +26,7 @@ from klamm.server.config.alter import check_dynamic_broker_settings
 from klamm.server.config.config_rules import ServerConfigRules
 from klamm.server.config.definitions import BROKER, TOPIC, definitions
 from klamm.server.config.layers import Layers, inherited_values
-from klamm.server.config.listener_settings import current_texts, security_key
+from klamm.server.config.listener_settings import security_key
 from klamm.server.config.listeners import LISTENERS, PROTOCOL_MAP
 from klamm.server.config.no_effect import refuse_protection
 from klamm.server.config.resource_rules import check_copy_lag, check_tiered_retention
@@ -75,7 +75,7 @@ def _check_settings(broker: Broker, name: str, after: Mapping[str, str], named: 
     dynamic = (of_all, after) if name else (after, own)
     try:
         changed = broker.config.changed(*dynamic)
-        before = current_texts(broker)
+        before = broker.settings.texts(broker.metadata.image)
         differing = {key for key, _ in before.items() ^ changed.static.items()}
         if differing & {LISTENERS, PROTOCOL_MAP} or any(map(security_key, differing)):
             from klamm.server.security.listener_changes import check_listener_changes

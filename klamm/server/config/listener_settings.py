@@ -14,7 +14,6 @@ from klamm.server.config.keys import ConfigKey
 from klamm.server.config.values import ConfigError, parse
 
 if TYPE_CHECKING:
-    from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
 
 OAUTHBEARER: Final = "OAUTHBEARER"
@@ -84,14 +83,6 @@ class ListenerSettings(NamedTuple):
         """These settings, and those of each enabled mechanism."""
         enabled = self.get("sasl.enabled.mechanisms") if self.protocol.startswith("SASL_") else ()
         return [self, *map(self.of, enabled)]
-
-
-def current_texts(broker: Broker) -> Mapping[str, str]:
-    """The unparsed settings of a running node, with the dynamic ones."""
-    from klamm.metadata.image.image import BROKER_RESOURCE
-
-    layers = broker.settings.layers(broker.metadata.image, BROKER_RESOURCE, "")
-    return {**layers.static, **layers.dynamic_default, **layers.dynamic_broker}
 
 
 def prefixed_key(name: str) -> ConfigKey | None:

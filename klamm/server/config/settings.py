@@ -34,6 +34,11 @@ class Settings:
             image.config(BROKER_RESOURCE, self._node if broker is None else broker),
         )
 
+    def texts(self, image: MetadataImage) -> Mapping[str, str]:
+        """The unparsed settings of this node, with the dynamic ones."""
+        layers = self.layers(image, BROKER_RESOURCE, "")
+        return {**layers.static, **layers.dynamic_default, **layers.dynamic_broker}
+
     def broker(self, image: MetadataImage, name: str) -> Value | None:
         """The effective value of a broker setting."""
         return self.layers(image, BROKER_RESOURCE, self._node).broker_value(name)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from klamm.server.config.listener_settings import ListenerSettings, current_texts
+from klamm.server.config.listener_settings import ListenerSettings
 from klamm.server.config.values import ConfigError
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ class Guard:
 
 def guard_of(broker: Broker, endpoint: Endpoint) -> Guard:
     """That of a listener which opens now, with the dynamic settings. Raises ConfigError."""
-    settings = ListenerSettings(current_texts(broker), endpoint.name, endpoint.security_protocol)
+    settings = ListenerSettings(broker.settings.texts(broker.metadata.image), endpoint.name, endpoint.security_protocol)
     try:
         return Guard(broker, settings)
     except ConfigError as error:

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Final
 from klamm.server.config.listener_settings import (
     STORE_KEYS,
     ListenerSettings,
-    current_texts,
     ignored_forms,
     security_key,
 )
@@ -37,7 +36,7 @@ _FLIGHTS_MAX: Final = 5
 
 def check_listener_changes(broker: Broker, changed: BrokerConfig) -> None:
     """`changed`: the configuration with the dynamic settings after the change. Raises ConfigError."""
-    before, after = current_texts(broker), changed.static
+    before, after = broker.settings.texts(broker.metadata.image), changed.static
     differing = [name for name, text in after.items() if text not in (before.get(name), broker.config.static.get(name))]
     for warning in ignored_forms(changed):
         if warning.partition(" ")[0] in differing:

@@ -18,7 +18,6 @@ from klamm.kproto.errors import INVALID_REQUEST
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.launch.spec import ClusterSpec
 from klamm.log.disk.memory_disk import MemoryDisk
-from klamm.server.config.listener_settings import current_texts
 from tests.served_node import started_node
 
 KEY_STORE, TRUST_STORE = "listener.name.t.ssl.keystore.location", "listener.name.t.ssl.truststore.location"
@@ -41,7 +40,12 @@ class Running:
         if not code:
             static = self.node.config.static
             expected = {name: static.get(name) if text is None else text for name, text in texts.items()}
-            await eventually(lambda: {name: current_texts(self.node.broker).get(name) for name in texts} == expected)
+            await eventually(
+                lambda: (
+                    {name: self.node.broker.settings.texts(self.node.broker.metadata.image).get(name) for name in texts}
+                    == expected
+                )
+            )
         return code, message or ""
 
     async def names(self, *clients, port=None):

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from klamm.server.config.definitions import BROKER, definitions
-from klamm.server.config.listener_settings import CLIENT_AUTH, STORE_KEYS, current_texts
+from klamm.server.config.listener_settings import CLIENT_AUTH, STORE_KEYS
 from klamm.server.config.values import ConfigError
 from klamm.server.security.tls.algorithms import JavaContext
 from klamm.server.security.tls.stores import Identity, StoreSettings, read_identity, read_trusted
@@ -142,7 +142,8 @@ class CurrentTls:
     def _update(self) -> None:
         now_ms = self._clock.monotonic_ms()
         if self._following is not None and (dynamic := self._following[0].metadata.image.configs) is not self._dynamic:
-            self._dynamic, self._settings = dynamic, self.with_stores_of(current_texts(self._following[0]))
+            broker = self._following[0]
+            self._dynamic, self._settings = dynamic, self.with_stores_of(broker.settings.texts(broker.metadata.image))
         elif now_ms - self._checked_ms < _CHECK_MS:
             return
         self._checked_ms = now_ms
