@@ -1,4 +1,6 @@
-"""Loops of load and faults: nothing that was acknowledged is lost or doubled.
+"""These suites inject faults under load, and check that nothing acknowledged is lost or duplicated.
 
-Begin with `kill_loop/`.
+Begin with `loop.py`, the loop that all of them run. `load.py` has the usual workloads: their clients (`workers.py`)
+write what was acknowledged into the ledger (`ledger.py`), and `checker.py` compares the brokers with it. Each folder
+adds a fault and a command (`command.py`); `kill_loop/` is the smallest.
 """

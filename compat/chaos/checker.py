@@ -1,51 +1,49 @@
-"""What is asked of brokers to compare it with the ledger: the log, and what groups have committed.
+"""Compares brokers with the ledger: the log, the committed offsets, and at the end the files of the replicas.
 
-The clients that ask have never spoken to the broker before; they know it by its bootstrap address only.
+It reads with new consumers of librdkafka, which know nothing but the bootstrap address.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
+from pathlib import Path
 
 import confluent_kafka
 from confluent_kafka import KafkaError, TopicPartition
 
 from compat.chaos.ledger import Ledger, Reading
-from compat.harness.waiting import wait_until
+from compat.harness.cluster import ClusterTarget
+from klamm.kproto import records
+from klamm.kproto.errors import ProtocolError
 
 TIMEOUT_S = 60.0
-# What a broker answers until it has loaded its groups; librdkafka leaves the retry to its user.
+# What a broker returns until it has loaded its groups; librdkafka leaves the retry to its user.
 LOADING = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_LOAD_IN_PROGRESS, KafkaError._TIMED_OUT)
 
 
-def wait_for(condition: Callable[[], bool], what: str, ledger: Ledger, timeout_s: float = TIMEOUT_S) -> None:
-    """Return when `condition` holds. The TimeoutError has the violations so far."""
-    wait_until(condition, lambda: f"{what}; violations: {ledger.violations}", timeout_s=timeout_s)
-
-
-class Asking:
-    """Questions about one topic of the ledger's."""
+class Checker:
+    """Reads the topic of a ledger."""
 
     def __init__(self, bootstrap: str, topic: str, ledger: Ledger) -> None:
         self.bootstrap = bootstrap
         self.topic = topic
         self.ledger = ledger
 
-    def check_committed(self, group: str, promised: Mapping[int, int]) -> None:
-        """Compare what the broker has for the group with what was `promised` before it was asked."""
-        self.ledger.check_committed(group, promised, self.committed(group))
+    def check_committed(self, promised: Mapping[str, Mapping[int, int]]) -> None:
+        """Compare the offsets that the broker has for each group with those that it has `promised` before."""
+        for group, offsets in promised.items():
+            self.ledger.check_committed(group, offsets, self._committed(group))
 
-    def committed(self, group: str) -> dict[int, int]:
-        """What the broker says the group has committed."""
+    def _committed(self, group: str) -> dict[int, int]:
         consumer = self._consumer(group)
         deadline = time.monotonic() + TIMEOUT_S
-        asked = [TopicPartition(self.topic, p) for p in range(self.ledger.partitions)]
+        requested = [TopicPartition(self.topic, p) for p in range(self.ledger.partitions)]
         try:
             while True:
                 try:
-                    found = consumer.committed(asked, timeout=10)
-                    return {tp.partition: tp.offset for tp in found if tp.offset >= 0}
+                    stored = consumer.committed(requested, timeout=10)
+                    return {tp.partition: tp.offset for tp in stored if tp.offset >= 0}
                 except confluent_kafka.KafkaException as error:
                     if error.args[0].code() not in LOADING or time.monotonic() > deadline:
                         raise
@@ -92,3 +90,42 @@ class Asking:
     def _consumer(self, group: str) -> confluent_kafka.Consumer:
         settings = {"group.id": group, "enable.auto.commit": False, "auto.offset.reset": "error", "log_level": 0}
         return confluent_kafka.Consumer(settings | {"bootstrap.servers": self.bootstrap})
+
+
+def replica_differences(cluster: ClusterTarget, topic: str) -> list[str]:
+    """How the replicas of the topic differ, batch by batch. All nodes must have stopped."""
+    differences = []
+    places: dict[str, dict[int, Path]] = {}
+    for node in cluster.brokers:
+        for log_dir in node.log_dirs:
+            for directory in log_dir.glob(f"{topic}-*"):
+                if directory.name.removeprefix(f"{topic}-").isdecimal():
+                    places.setdefault(directory.name, {})[node.node_id] = directory
+    for partition, replicas in sorted(places.items()):
+        held = {}
+        for node_id, directory in replicas.items():
+            try:
+                held[node_id] = _batches_of(directory)
+            except ProtocolError as error:
+                differences.append(f"{partition} on node {node_id} cannot be read: {error}")
+        if not held:
+            continue
+        (first, expected), *others = held.items()
+        for node_id, batches in others:
+            if batches == expected:
+                continue
+            offset = min(at for at in batches.keys() | expected if batches.get(at) != expected.get(at))
+            differences.append(
+                f"{partition}@{offset}: node {first} has {expected.get(offset)}, node {node_id} {batches.get(offset)}"
+            )
+    return differences
+
+
+def _batches_of(directory: Path) -> dict[int, tuple[int, int, int]]:
+    """Base offset -> last offset, leader epoch and CRC of every batch of a partition. Raises ProtocolError."""
+    batches = {}
+    for path in sorted(directory.glob("*.log")):
+        for one in records.batches(path.read_bytes()):
+            batch = records.validate_batch(one.view)
+            batches[batch.base_offset] = (batch.last_offset, batch.partition_leader_epoch, batch.crc)
+    return batches

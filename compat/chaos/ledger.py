@@ -2,11 +2,14 @@
 
 The ledger outlives every kill. It only takes in what a client library reported as acknowledged, and it never forgives:
 a broken promise is a violation in words, and the loop ends with all of them. Thread-safe; no I/O.
+
+It also measures for how long producers could not go on after a fault: until each partition has accepted a new record.
 """
 
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
@@ -49,6 +52,9 @@ class Ledger:
         self._committed: dict[tuple[str, int], int] = {}
         self._attempted: dict[tuple[str, int], int] = {}
         self._commits: dict[str, int] = {}
+        self.marked = 0.0
+        self._marks: dict[str, int] = {}
+        self._went_on: dict[str, dict[int, float]] = {}
 
     def violate(self, text: str) -> None:
         with self._lock:
@@ -71,6 +77,23 @@ class Ledger:
             if before != (producer, number):
                 self._violate(f"{partition}@{offset} was acknowledged for {before} and for {(producer, number)}")
             self._ends[partition] = max(self._ends[partition], offset + 1)
+            if producer in self._marks and number >= self._marks[producer]:
+                self._went_on[producer].setdefault(partition, time.monotonic())
+
+    def mark(self) -> None:
+        """Begin to measure: only records that producers send from now on count."""
+        with self._lock:
+            self.marked = time.monotonic()
+            self._marks = dict(self._sent)
+            self._went_on = {producer: {} for producer in self._marks}
+
+    def went_on_ms(self) -> dict[str, int | None]:
+        """By producer, how long after the mark the last partition accepted a record; None: some have not yet."""
+        with self._lock:
+            return {
+                producer: round((max(taken.values()) - self.marked) * 1000) if len(taken) == self.partitions else None
+                for producer, taken in self._went_on.items()
+            }
 
     @property
     def sent(self) -> int:
@@ -113,13 +136,13 @@ class Ledger:
         with self._lock:
             return {partition: offset for (name, partition), offset in self._committed.items() if name == group}
 
-    def check_committed(self, group: str, promised: Mapping[int, int], found: Mapping[int, int]) -> None:
-        """`found` is what the broker answers; `promised` is what `committed` gave before it was asked."""
+    def check_committed(self, group: str, promised: Mapping[int, int], stored: Mapping[int, int]) -> None:
+        """`stored` is the broker's response; `promised` is what `committed` returned before the request."""
         with self._lock:
             for partition, offset in promised.items():
-                if found.get(partition, 0) < offset:
-                    self._violate(f"{group}: committed offset of {partition} went back {offset} -> {found}")
-            for partition, offset in found.items():
+                if stored.get(partition, 0) < offset:
+                    self._violate(f"{group}: committed offset of {partition} went back {offset} -> {stored}")
+            for partition, offset in stored.items():
                 if offset > self._attempted.get((group, partition), 0):
                     self._violate(f"{group}: nobody ever committed {offset} on {partition}")
 

@@ -12,16 +12,13 @@ import time
 from collections.abc import Sequence
 
 from compat.harness.cluster_view import view
+from compat.harness.connection import Connection
 from klamm.kproto.errors import ProtocolError
-from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.kproto.record_encoding import Record
 from klamm.kproto.records import build_batch
-from klamm.testing.wire import WireClient
 
 PAUSE_S = 0.025
 TIMEOUT_S = 0.4
-_PRODUCE_VERSION = 9
-_ALL = -1
 
 
 class WriteProbe(threading.Thread):
@@ -32,7 +29,7 @@ class WriteProbe(threading.Thread):
         self.partition = partition
         self._servers = bootstrap.split(",")
         self._topic = topic
-        self._client: WireClient | None = None
+        self._client: Connection | None = None
         self._stopping = threading.Event()
         self._written: list[tuple[float, float]] = []
         self._lock = threading.Lock()
@@ -68,8 +65,8 @@ class WriteProbe(threading.Thread):
             if self._client is None and not self._connect():
                 return False
             assert self._client is not None
-            response = self._client.ask(self._request(), _PRODUCE_VERSION, ProduceResponse)
-            if response.responses[0].partition_responses[0].error_code == 0:
+            batch = build_batch([Record(0, time.time_ns() // 1_000_000, None, b"probe")])
+            if self._client.produce(self._topic, batch, self.partition, 9, round(TIMEOUT_S * 1000)).error == "NONE":
                 return True
         except (OSError, ProtocolError):
             pass
@@ -83,24 +80,13 @@ class WriteProbe(threading.Thread):
         leader = next((p.leader_id for p in seen.partitions if p.number == self.partition), -1) if seen else -1
         if seen is None or leader not in seen.addresses:
             return False
-        self._client = WireClient(seen.addresses[leader], TIMEOUT_S, self.name)
+        self._client = Connection(seen.addresses[leader], TIMEOUT_S)
         return True
 
     def _hang_up(self) -> None:
         if self._client is not None:
             self._client.close()
             self._client = None
-
-    def _request(self) -> ProduceRequest:
-        now_ms = time.time_ns() // 1_000_000
-        records = build_batch([Record(0, now_ms, None, b"probe")])
-        topic = ProduceRequest.TopicProduceData
-        row = topic.PartitionProduceData(index=self.partition, records=records)
-        return ProduceRequest(
-            acks=_ALL,
-            timeout_ms=round(TIMEOUT_S * 1000),
-            topic_data=[topic(name=self._topic, partition_data=[row])],
-        )
 
 
 class Probes:

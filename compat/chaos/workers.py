@@ -1,4 +1,4 @@
-"""The load: idempotent producers and committing groups of two libraries, each on a thread that outlives the broker.
+"""The clients of the load: idempotent producers and committing groups of two libraries, each on a thread.
 
 No retries of our own: the libraries deal with the broker's deaths, and what they report goes into the ledger as it is.
 """
@@ -152,8 +152,8 @@ class _Group(Worker):
     def commit(self, offsets: dict[int, int]) -> bool:
         """False when the commit may not have been taken."""
 
-    def told(self, error: object) -> None:
-        """An error that the library has told of; it is to be expected when brokers die."""
+    def on_error(self, error: object) -> None:
+        """An error that the library has reported; it is to be expected when brokers die."""
 
 
 class LibrdkafkaGroup(_Group):
@@ -175,7 +175,7 @@ class LibrdkafkaGroup(_Group):
         for message in self._consumer.consume(2_000, timeout=0.1):
             partition, offset = message.partition(), message.offset()
             if (error := message.error()) is not None:
-                self.told(error)
+                self.on_error(error)
             elif partition is not None and offset is not None:
                 self.positions[partition] = offset + 1
 
@@ -186,7 +186,7 @@ class LibrdkafkaGroup(_Group):
                 asynchronous=False,
             )
         except confluent_kafka.KafkaException as error:
-            self.told(error)
+            self.on_error(error)
             return False
         return True
 
@@ -220,7 +220,7 @@ class KafkaPythonGroup(_Group):
         try:
             self._consumer.commit(wanted, timeout_ms=5_000)
         except KafkaError as error:
-            self.told(error)
+            self.on_error(error)
             return False
         return True
 

@@ -1,34 +1,42 @@
-"""One broker asked by raw requests: what the stories here set up, and what they read."""
+"""Set-up and look-ups with klamm's client, and `Connection` for tests whose subject is the exact request.
+
+All of it works with klamm and with Kafka. What a test checks about records is read by a real client instead.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from typing import Any, NamedTuple, TypeVar
+import time
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple, Self, TypeVar
 
+from compat.harness.fitting import fit
 from compat.harness.waiting import wait_until
-from compat.kit.differential.run import Topic as Place
-from compat.kit.differential.run import fit, records_for
+from klamm.client import configs, topics
+from klamm.client.blocking import Client
+from klamm.client.offsets import LATEST, list_offsets
+from klamm.client.operation import Operation
+from klamm.client.routing import partitions_of
+from klamm.client.wire_client import WireClient
 from klamm.kproto import errors
 from klamm.kproto.catalog import message_class
-from klamm.kproto.messages.create_topics import CreateTopicsRequest
-from klamm.kproto.messages.delete_records import DeleteRecordsRequest
+from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
-from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
-from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.schema import Message
-from klamm.testing.wire import WireClient
 
-T = TypeVar("T")
+R = TypeVar("R")
 
-LATEST, EARLIEST, MAX_TIMESTAMP = -1, -2, -3
-SETTLE_TIMEOUT_S = 60.0
-TOPIC, GROUP = 2, 32
-"""Types of resources with settings."""
+TIMEOUT_S = 60.0
+GROUP = 32
+"""The resource type of the settings of a group."""
 OF_GROUP, OF_TRANSACTION, OF_SHARE = 0, 1, 2
 """Types of coordinators."""
+UNCOMMITTED, COMMITTED = 0, 1
+"""Isolation levels."""
+WHOLE = 64 << 20
+"""More bytes than a segment of any test has."""
 _RETRIED = (
     errors.COORDINATOR_LOAD_IN_PROGRESS,
     errors.COORDINATOR_NOT_AVAILABLE,
@@ -37,8 +45,56 @@ _RETRIED = (
 )
 
 
-class Found(NamedTuple):
-    """What ListOffsets tells of one partition."""
+def run_operation(bootstrap: str, operation: Operation[R]) -> R:
+    """Run an operation of `klamm.client` on new connections. Raises KafkaError."""
+    with Client(bootstrap.split(","), time, timeout_s=TIMEOUT_S, client_id="compat") as client:
+        return client.run(operation)
+
+
+def create_topic(
+    bootstrap: str,
+    name: str,
+    partitions: int = 1,
+    config: Mapping[str, str] | None = None,
+    *,
+    replicas: int = -1,
+    assignments: Sequence[Sequence[int]] = (),
+) -> None:
+    """Create a topic and wait until it is served. `assignments` replace the numbers of partitions and replicas."""
+
+    def create() -> Operation[None]:
+        yield from topics.create_topic(
+            name,
+            partitions=-1 if assignments else partitions,
+            replication_factor=replicas,
+            config=(config or {}).items(),
+            assignments=enumerate(assignments),
+        )
+        yield from topics.await_topics([name])
+        yield from _await_leaders([name])
+
+    run_operation(bootstrap, create())
+
+
+def await_leaders(bootstrap: str) -> dict[str, topics.Topic]:
+    """Wait until a broker that has just started knows its topics, and all are served. Returns them by name."""
+    known = wait_until(lambda: run_operation(bootstrap, topics.list_topics()), "topics", timeout_s=TIMEOUT_S)
+    run_operation(bootstrap, _await_leaders([topic.name for topic in known]))
+    return {topic.name: topic for topic in run_operation(bootstrap, topics.list_topics())}
+
+
+def _await_leaders(names: Sequence[str]) -> Operation[None]:
+    """The metadata names a leader before that broker leads, so only a response of the leader counts."""
+    yield from list_offsets((yield from partitions_of(names)), LATEST)
+
+
+def alter(bootstrap: str, name: str, changes: Mapping[str, str], resource_type: int = configs.TOPIC) -> None:
+    """Change settings of a topic, or of another resource. The caller waits for their effect."""
+    run_operation(bootstrap, configs.alter_configs(resource_type, name, changes.items()))
+
+
+class Offset(NamedTuple):
+    """The result of ListOffsets for one partition."""
 
     timestamp: int
     offset: int
@@ -46,140 +102,80 @@ class Found(NamedTuple):
 
 
 class Produced(NamedTuple):
-    """The answer to a produced batch; `error` is a name, NONE if it was taken."""
+    """The result for a produced batch. `error` is a name, NONE if the batch was accepted."""
 
     error: str
     base_offset: int
 
 
-class Asking:
-    """A connection to one broker."""
+class Connection:
+    """Raw requests to one node. Unless a method says so, nothing is retried."""
 
-    def __init__(self, bootstrap: str) -> None:
+    def __init__(self, bootstrap: str, timeout_s: float = TIMEOUT_S) -> None:
         self.bootstrap = bootstrap
-        self._wire = WireClient(bootstrap, 30.0, "shared-directory")
+        self._wire = WireClient(bootstrap, timeout_s, "compat")
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
 
     def close(self) -> None:
         self._wire.close()
 
     def ask(self, cls: type[Message], version: int, **values: Any) -> Any:
-        """The answer to a request of those values (`compat.kit.differential.run.fit`)."""
+        """The response to a request with those of the values that the version has; dicts stand for structs."""
         name = cls.__schema__.name.removesuffix("Request")
         return self._wire.ask(fit(cls, version, **values), version, message_class(f"{name}Response"))
 
-    def until(self, what: str, attempt: Callable[[], T | None]) -> T:
-        """The first result of `attempt` that is not None."""
-        results = wait_until(
-            lambda: [] if (result := attempt()) is None else [result], what, timeout_s=SETTLE_TIMEOUT_S
-        )
-        return results[0]
-
     def coordinated(self, kind: int, key: str, cls: type[Message], version: int, **values: Any) -> Any:
-        """The response of the coordinator for `key`, whose topic the first request creates."""
+        """Retry a request until this broker coordinates `key`. The first attempt creates the coordinator's topic."""
 
         def attempt() -> Any:
             self.ask(FindCoordinatorRequest, 6, key_type=kind, coordinator_keys=[key])
             response = self.ask(cls, version, **values)
             return None if _first_error(response) in _RETRIED else response
 
-        return self.until(f"no coordinator for {key}", attempt)
-
-    # -- topics --
-
-    def create(self, name: str, partitions: int = 1, **configs: str) -> None:
-        """Create a topic and wait until this broker leads it. `cleanup_policy` stands for cleanup.policy."""
-        self.request_topic(name, partitions, **configs)
-        self.wait_for(name, partitions)
-
-    def request_topic(self, name: str, partitions: int, **configs: str) -> None:
-        """Create a topic, which any broker may lead."""
-        rows = [{"name": key.replace("_", "."), "value": value} for key, value in configs.items()]
-        row = {
-            "name": name,
-            "num_partitions": partitions,
-            "replication_factor": -1,
-            "assignments": [],
-            "configs": rows,
-        }
-        result = self.ask(CreateTopicsRequest, 7, topics=[row], timeout_ms=30000).topics[0]
-        if result.error_code:
-            raise RuntimeError(f"{name}: {errors.name_of(result.error_code)} {result.error_message}")
-
-    def topics(self) -> dict[str, tuple[bytes, int]]:
-        """Topic names to their ids and numbers of partitions."""
-        answer = self.ask(MetadataRequest, 12, topics=None)
-        return {t.name: (t.topic_id, len(t.partitions)) for t in answer.topics}
-
-    def wait_for(self, name: str, partitions: int) -> None:
-        """Wait until the broker leads all partitions of a topic."""
-
-        def led() -> bool | None:
-            try:
-                for index in range(partitions):
-                    self.offset(name, index, LATEST)
-            except LookupError:
-                return None
-            return True
-
-        self.until(f"{name} has no leader", led)
-
-    def wait_for_all(self) -> None:
-        """Wait until the broker leads all partitions that it knows of."""
-        self.until("no topics", lambda: self.topics() or None)
-        for name, (_, partitions) in self.topics().items():
-            self.wait_for(name, partitions)
-
-    def alter(self, name: str, kind: int = TOPIC, **configs: str | None) -> None:
-        """Set settings of a topic or group, None removes one; the caller waits for their effect."""
-        rows = [
-            {"name": key.replace("_", "."), "config_operation": 1 if value is None else 0, "value": value}
-            for key, value in configs.items()
-        ]
-        row = {"resource_type": kind, "resource_name": name, "configs": rows}
-        result = self.ask(IncrementalAlterConfigsRequest, 1, resources=[row], validate_only=False).responses[0]
-        if result.error_code:
-            raise RuntimeError(f"{name}: {errors.name_of(result.error_code)} {result.error_message}")
-
-    # -- records --
-
-    def offset(self, topic: str, index: int, timestamp: int, isolation: int = 0) -> Found:
-        """ListOffsets for one partition. Raises LookupError for an error of the partition."""
-        rows = [{"name": topic, "partitions": [{"partition_index": index, "timestamp": timestamp}]}]
-        answer = self.ask(ListOffsetsRequest, 8, replica_id=-1, isolation_level=isolation, topics=rows)
-        found = answer.topics[0].partitions[0]
-        if found.error_code:
-            raise LookupError(f"{topic}-{index}: {errors.name_of(found.error_code)}")
-        return Found(found.timestamp, found.offset, found.leader_epoch)
-
-    def produce(self, topic: str, data: bytes, index: int = 0, version: int = 12, **more: Any) -> Produced:
-        """Produce one batch with acks=-1."""
-        asked = records_for(Place(topic, bytes(16)), data, index, **more)
-        result = self.ask(ProduceRequest, version, **asked).responses[0].partition_responses[0]
-        return Produced(errors.name_of(result.error_code), result.base_offset)
+        return wait_until(attempt, f"a coordinator for {key}", timeout_s=TIMEOUT_S)
 
     def producer_id(self) -> int:
-        """A new id for an idempotent producer."""
+        """A new id for an idempotent producer, as soon as the broker has ids."""
 
-        def new() -> int | None:
-            answer = self.ask(InitProducerIdRequest, 4, transactional_id=None, transaction_timeout_ms=60000)
-            return None if answer.error_code else int(answer.producer_id)
+        def attempt() -> Any:
+            response = self.ask(InitProducerIdRequest, 4, transactional_id=None, transaction_timeout_ms=60000)
+            return None if response.error_code else response
 
-        return self.until("no producer id", new)
+        return int(wait_until(attempt, "a producer id", timeout_s=TIMEOUT_S).producer_id)
 
-    def delete_records(self, topic: str, index: int, offset: int) -> int:
-        """Move the log start; gives the new one."""
-        rows = [{"name": topic, "partitions": [{"partition_index": index, "offset": offset}]}]
-        result = self.ask(DeleteRecordsRequest, 2, topics=rows, timeout_ms=30000).topics[0].partitions[0]
-        if result.error_code:
-            raise RuntimeError(f"DeleteRecords: {errors.name_of(result.error_code)}")
-        return int(result.low_watermark)
+    def produce(
+        self, topic: str, data: bytes, index: int = 0, version: int = 12, timeout_ms: int = 30_000, **more: Any
+    ) -> Produced:
+        """Produce one batch with acks=all."""
+        rows = [{"name": topic, "partition_data": [{"index": index, "records": data}]}]
+        response = self.ask(ProduceRequest, version, acks=-1, timeout_ms=timeout_ms, topic_data=rows, **more)
+        result = response.responses[0].partition_responses[0]
+        return Produced(errors.name_of(result.error_code), result.base_offset)
 
-    def partitions(self, names: Sequence[str] | None = None) -> Iterator[tuple[str, bytes, int]]:
-        """(topic, topic id, index) of every partition, in order."""
-        for name, (topic_id, count) in sorted(self.topics().items()):
-            if names is None or name in names:
-                for index in range(count):
-                    yield name, topic_id, index
+    def list_offsets(self, topic: str, indexes: Sequence[int], timestamp: int, isolation: int = UNCOMMITTED) -> Any:
+        """The parts of the response for these partitions, with their errors."""
+        rows = [{"name": topic, "partitions": [{"partition_index": n, "timestamp": timestamp} for n in indexes]}]
+        response = self.ask(ListOffsetsRequest, 8, replica_id=-1, isolation_level=isolation, topics=rows)
+        return response.topics[0].partitions
+
+    def offset(self, topic: str, index: int, timestamp: int, isolation: int = UNCOMMITTED) -> Offset:
+        """ListOffsets for one partition. Raises LookupError for an error of the partition."""
+        (row,) = self.list_offsets(topic, [index], timestamp, isolation)
+        if row.error_code:
+            raise LookupError(f"{topic}-{index}: {errors.name_of(row.error_code)}")
+        return Offset(row.timestamp, row.offset, row.leader_epoch)
+
+    def fetch(self, topic: str, index: int, offset: int, isolation: int = UNCOMMITTED, max_bytes: int = WHOLE) -> Any:
+        """The part of the response for one partition, with its error. It does not wait for records."""
+        row = {"partition": index, "fetch_offset": offset, "partition_max_bytes": max_bytes}
+        rows = [{"topic": topic, "partitions": [row]}]
+        limits = {"max_wait_ms": 0, "min_bytes": 0, "max_bytes": WHOLE}
+        return self.ask(FetchRequest, 12, isolation_level=isolation, topics=rows, **limits).responses[0].partitions[0]
 
 
 def _first_error(response: Any) -> int:

@@ -1,4 +1,4 @@
-"""What stands on a controller's disk: its directory's id, its snapshots, where its metadata log begins."""
+"""Facts from the data directory of a node: its id, its checkpoints, its snapshots, where its metadata log begins."""
 
 from __future__ import annotations
 
@@ -10,11 +10,18 @@ from compat.harness.cluster import NodeTarget
 _LOG = "__cluster_metadata-0"
 
 
+def checkpointed(data_dir: Path, name: str) -> dict[tuple[str, int], int]:
+    """The offset of each partition in a checkpoint file; none if the file is missing."""
+    path = data_dir / name
+    rows = [line.split() for line in path.read_text().splitlines()[2:]] if path.exists() else []
+    return {(topic, int(index)): int(offset) for topic, index, offset in rows}
+
+
 def directory_id(node: NodeTarget) -> str:
     """As meta.properties has it now."""
-    found = re.search(r"^directory\.id=(\S+)$", (node.log_dirs[0] / "meta.properties").read_text(), re.MULTILINE)
-    assert found is not None
-    return found[1]
+    match = re.search(r"^directory\.id=(\S+)$", (node.log_dirs[0] / "meta.properties").read_text(), re.MULTILINE)
+    assert match is not None
+    return match[1]
 
 
 def snapshots(node: NodeTarget) -> list[int]:

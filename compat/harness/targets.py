@@ -7,6 +7,7 @@ alike to a test. A target keeps its port and its data directory over `stop`, `ki
 from __future__ import annotations
 
 import atexit
+import hashlib
 import json
 import shutil
 import signal
@@ -18,11 +19,12 @@ import tempfile
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
+from functools import cache
 from pathlib import Path
 from types import TracebackType
 from typing import IO, Final, Protocol, Self
 
-from compat.harness import class_archive, kafka_jars
+from compat.harness import kafka_jars
 from compat.harness.ports import free_port
 
 START_TIMEOUT_S = 90.0
@@ -352,7 +354,7 @@ class KafkaTarget(ProcessTarget):
 
     def _java(self, *arguments: str) -> list[str]:
         has_archive = self.jars == kafka_jars.KAFKA and self._jvm_options == _JVM_OPTIONS
-        archive = class_archive.options(self.jars, _run_node) if has_archive else ()
+        archive = _class_archive(self.jars) if has_archive else ()
         return [
             kafka_jars.program("java"), f"-Xmx{self._heap}", "-Xshare:auto", *self._jvm_options, *archive,
             self._log4j_option(self.directory / "log4j.properties"), "-cp", kafka_jars.classpath(self.jars), *arguments,
@@ -386,9 +388,22 @@ class KafkaTarget(ProcessTarget):
         return answers_api_versions(self.port)
 
 
-def _run_node(jvm_option: str) -> None:
-    """Start and stop a node with one more JVM option."""
-    target = KafkaTarget(jvm_options=(*_JVM_OPTIONS, jvm_option))
-    with target:
-        pass
-    target.remove()
+@cache
+def _class_archive(jars: str) -> tuple[str, ...]:
+    """The JVM options for an archive of the classes that a node loads: it halves the CPU time to start and stop.
+
+    On first use a node is started and stopped to write the archive.
+    """
+    java = Path(kafka_jars.program("java")).resolve()
+    # An archive is valid for one build of Java.
+    build = hashlib.sha256(f"{java} {java.stat().st_size} {java.stat().st_mtime_ns}".encode()).hexdigest()[:12]
+    kafka_jars.jars(jars)
+    archive = kafka_jars.cache_dir() / jars / f"classes-{build}.jsa"
+    with kafka_jars.cache_lock(f"{jars}-classes"):
+        if not archive.exists():
+            with tempfile.TemporaryDirectory(dir=kafka_jars.cache_dir()) as directory:
+                made = Path(directory) / archive.name
+                with KafkaTarget(jvm_options=(*_JVM_OPTIONS, f"-XX:ArchiveClassesAtExit={made}")):
+                    pass
+                made.rename(archive)
+    return (f"-XX:SharedArchiveFile={archive}",)

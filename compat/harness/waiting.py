@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 
 def wait_until(
-    condition: Callable[[], T],
+    condition: Callable[[], T | None],
     what: str | Callable[[], object] = "",
     *,
     timeout_s: float = TIMEOUT_S,

@@ -36,6 +36,10 @@ LIVELY = {
     "log.cleaner.backoff.ms": "200",
 }
 """The settings of a life with frequent retention and compaction."""
+EXPIRES = {"transaction.abort.timed.out.transaction.cleanup.interval.ms": "6000"}
+"""Ends transactions after their timeout. Not sooner: a Kafka that does so before the partitions have leaders never
+writes their markers.
+"""
 
 Running = KafkaTarget | KlammTarget
 
@@ -87,7 +91,7 @@ class Place:
             "listeners": listeners,
             "controller.listener.names": "CONTROLLER",
             "controller.quorum.bootstrap.servers": f"127.0.0.1:{self.ports[1]}",
-            **{name.replace("_", "."): value for name, value in settings.items()},
+            **settings,
         }
         broker: Running
         if kind == "kafka":

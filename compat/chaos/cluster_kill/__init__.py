@@ -1,1 +1,1 @@
-"""SIGKILL and SIGSTOP of nodes of a cluster under load: nothing acknowledged is lost, doubled or out of order."""
+"""Nodes of a cluster are killed or paused under load, and the time to recover is measured. Begin with `__main__.py`."""

@@ -1,50 +1,84 @@
 """`python -m compat.cluster_kill --target klamm|kafka --rounds 20`: a table of the rounds, times, totals as JSON.
 
-Exit status 1 when a promise was broken or something took too long; the nodes' directories are then kept.
+The exit status is 1 if a promise was broken or something took too long; the nodes' directories are then kept.
 """
 
 from __future__ import annotations
 
-import argparse
+import random
 import sys
-from pathlib import Path
-from typing import Any
+import time
+from collections.abc import Sequence
 
-from compat.chaos.cluster_kill.loop import KILL, PAUSE, ClusterKiller
-from compat.chaos.command import carry_out
-from compat.chaos.load import SETTINGS
-from compat.harness.cluster import ClusterTarget
-from compat.harness.kafka_cluster import KafkaCluster
-from compat.harness.klamm_cluster import KlammCluster
+from compat.chaos.command import carry_out, cluster_of, parser_with
+from compat.chaos.load import ClusterLoad
+from compat.chaos.loop import Row, distributions, ms_between, run_rounds
+from compat.harness.cluster_view import active_controller
+
+AWAY_S = (0.3, 8.0)
+KILL, PAUSE = "SIGKILL", "SIGSTOP"
 
 
-def cluster_of(target: str, controllers: int = 0) -> ClusterTarget:
-    """Three brokers, not started."""
-    if target == "klamm":
-        return KlammCluster(3, SETTINGS, controllers=controllers)
-    return KafkaCluster(3, SETTINGS, controllers=controllers)
+def run(load: ClusterLoad, rounds: int, seed: int, faults: Sequence[str] = (KILL, PAUSE)) -> Row:
+    """In each round a random node is away for a random time. README.md of `chaos/` defines the times."""
+    entropy = random.Random(seed)
+
+    def take_away(number: int) -> Row:
+        time.sleep(entropy.uniform(0.2, 1.5))
+        node = entropy.choice(list(load.cluster.nodes.values()))
+        fault, away_s = entropy.choice(faults), entropy.uniform(*AWAY_S)
+        leave, come_back = (node.kill, node.start) if fault == KILL else (node.pause, node.resume)
+        others = load.addresses(but=node)
+        was_controller = active_controller(others) == node.node_id
+        leave()
+        fell = time.monotonic()
+        load.mark()
+        time.sleep(away_s)  # whether the others have gone on by then or not
+        back = time.monotonic()
+        come_back()
+        writable = load.await_writable(fell, f"round {number}")
+        full = load.await_full_isr(others, back, f"round {number}")
+        return {
+            "fault": fault,
+            "node": node.node_id,
+            "was_controller": was_controller,
+            "away_ms": ms_between(fell, back),
+            "writable_ms": ms_between(fell, writable),
+            "pause_after_ms": round(load.probes.longest_pause_s(writable, full) * 1000),
+            "full_isr_ms": ms_between(back, full),
+        }
+
+    totals = run_rounds(load, take_away, rounds)
+    return {"seed": seed} | totals | {"times": _times(totals["per_round"])}
+
+
+def _times(rows: list[Row]) -> dict[str, dict[str, int]]:
+    """Rounds whose node was away for less than its session do not show a failover."""
+    deaths, pauses = ([row for row in rows if row["fault"] == fault] for fault in (KILL, PAUSE))
+    times = {
+        "writable after SIGKILL": [row["writable_ms"] for row in deaths],
+        "- of the active controller": [row["writable_ms"] for row in deaths if row["was_controller"]],
+        "- of another node": [row["writable_ms"] for row in deaths if not row["was_controller"]],
+        "writable after SIGSTOP": [row["writable_ms"] for row in pauses],
+        "full ISR after the start": [row["full_isr_ms"] for row in deaths],
+        "full ISR after SIGCONT": [row["full_isr_ms"] for row in pauses],
+        "pause of writes meanwhile": [row["pause_after_ms"] for row in rows],
+    }
+    for row in rows:
+        for producer, time_ms in sorted(row["producers_ms"].items()):
+            times.setdefault(f"{producer} goes on", []).append(time_ms)
+    return distributions(times)
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--target", choices=["klamm", "kafka"], default="klamm")
-    parser.add_argument("--rounds", type=int, default=20)
-    parser.add_argument("--rate", type=int, default=2000, help="records a second, a quarter of them by kafka-python")
-    parser.add_argument("--seed", type=int, default=1, help="of the faults, their nodes and moments")
+    parser = parser_with(__doc__, rounds=20, rate=2000, seed=1, controllers=0, json=None, beside=None)
     parser.add_argument("--fault", choices=[KILL, PAUSE], help="only this one")
-    parser.add_argument("--controllers", type=int, default=0, help="controllers of their own")
-    parser.add_argument("--json", type=Path, help="write the totals here too")
-    parser.add_argument("--beside", type=Path, help="the JSON of another run: ratios to its times")
     options = parser.parse_args()
-    cluster = cluster_of(options.target, options.controllers)
+    cluster = cluster_of(options.target, controllers=options.controllers)
     faults = (options.fault,) if options.fault else (KILL, PAUSE)
-
-    def loop() -> dict[str, Any]:
-        killer = ClusterKiller(cluster, seed=options.seed, rate=options.rate, faults=faults)
-        killer.run(options.rounds)
-        return {"target": options.target, "seed": options.seed} | killer.totals()
-
-    return carry_out(cluster, loop, beside=options.beside, json_file=options.json)
+    return carry_out(
+        cluster, lambda: run(ClusterLoad(cluster, options.rate), options.rounds, options.seed, faults), options
+    )
 
 
 if __name__ == "__main__":

@@ -5,19 +5,17 @@ from __future__ import annotations
 import atexit
 import time
 from collections.abc import Iterator
-from functools import partial
 from pathlib import Path
 from typing import Any, cast
 
 import pytest
 
-from compat.chaos import load as loaded_cluster
-from compat.chaos.checker import wait_for
-from compat.chaos.cluster_kill.__main__ import cluster_of
-from compat.chaos.cluster_kill.loop import KILL, PAUSE, ClusterKiller
-from compat.chaos.cluster_kill.replicas import differences
-from compat.chaos.cluster_kill.timed_ledger import TimedLedger
-from compat.chaos.load import TOPIC, spread
+from compat.chaos.checker import replica_differences
+from compat.chaos.cluster_kill.__main__ import KILL, PAUSE, run
+from compat.chaos.command import cluster_of
+from compat.chaos.ledger import Ledger
+from compat.chaos.load import TOPIC, ClusterLoad
+from compat.chaos.loop import spread
 from compat.harness.cluster import ClusterTarget
 from compat.harness.cluster_view import Partition, View
 from klamm.kproto.record_encoding import Record
@@ -54,16 +52,16 @@ def files(tmp_path: Path) -> _Files:
     return made
 
 
-def found(files: _Files) -> list[str]:
-    return differences(cast(ClusterTarget, files), "t")
+def differences(files: _Files) -> list[str]:
+    return replica_differences(cast(ClusterTarget, files), "t")
 
 
 def test_replicas_that_are_alike(files: _Files) -> None:
-    assert found(files) == []
+    assert differences(files) == []
     # The same batches, rolled elsewhere.
     files.brokers[0].write(batch(0, b"a"))
     (files.brokers[0].partition / "00000000000000000001.log").write_bytes(batch(1, b"b") + batch(2, b"c", 1))
-    assert found(files) == []
+    assert differences(files) == []
 
 
 @pytest.mark.parametrize(
@@ -76,9 +74,9 @@ def test_replicas_that_are_alike(files: _Files) -> None:
     ],
     ids=["short", "other value", "other epoch", "damaged"],
 )
-def test_a_replica_that_differs_is_found(files: _Files, log: list[bytes]) -> None:
+def test_a_replica_that_differs_is_differences(files: _Files, log: list[bytes]) -> None:
     files.brokers[2].write(*log)
-    (only,) = found(files) or [""]
+    (only,) = differences(files) or [""]
     assert only.startswith("t-0")
     assert "node 3" in only
 
@@ -86,7 +84,7 @@ def test_a_replica_that_differs_is_found(files: _Files, log: list[bytes]) -> Non
 def test_how_long_producers_could_not_go_on(monkeypatch: pytest.MonkeyPatch) -> None:
     now = [100.0]
     monkeypatch.setattr(time, "monotonic", lambda: now[0])
-    ledger = TimedLedger(2)
+    ledger = Ledger(2)
     assert [ledger.send("p") for _ in range(3)] == [0, 1, 2]
     ledger.mark()
     now[0] = 101.0
@@ -120,19 +118,17 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[ClusterTarget]:
 
 
 def test_three_faults(cluster: ClusterTarget) -> None:
-    killer = ClusterKiller(cluster, seed=3, rate=1000)
-    killer.run(3)
-    assert killer.ledger.violations == []
-    assert {done.fault for done in killer.rounds} == {KILL, PAUSE}
-    totals = killer.totals()
+    totals = run(ClusterLoad(cluster, rate=1000), 3, seed=3)
+    assert totals["violations"] == []
+    assert {row["fault"] for row in totals["per_round"]} == {KILL, PAUSE}
     assert totals["acknowledged"] == totals["sent"] > 1500
     assert totals["times"]["writable after SIGKILL"]["count"] + totals["times"]["writable after SIGSTOP"]["count"] == 3
 
 
-def test_what_all_replicas_have_forgotten_is_found(cluster: ClusterTarget, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_what_all_replicas_have_forgotten_is_found(cluster: ClusterTarget) -> None:
     """All nodes die with the node that is killed, and all come back without the newer half of one partition."""
-    monkeypatch.setattr(loaded_cluster, "wait_for", partial(wait_for, timeout_s=20))
-    killer = ClusterKiller(cluster, seed=1, rate=1000, faults=(KILL,))
+    load = ClusterLoad(cluster, rate=1000)
+    load.timeout_s = 20
     forgetful: Any = cluster.nodes
 
     def kill_all() -> None:
@@ -146,11 +142,11 @@ def test_what_all_replicas_have_forgotten_is_found(cluster: ClusterTarget, monke
         node.kill = kill_all
         node.start = cluster.start
     try:
-        killer.run(1)
+        run(load, 1, seed=1, faults=(KILL,))
     except TimeoutError:
         pass  # producers may wait for ever for records that the cluster has forgotten
     finally:
         for node in forgetful.values():
             del node.kill, node.start
         atexit.unregister(kill_all)
-    assert killer.ledger.violations
+    assert load.violations

@@ -1,1 +1,1 @@
-"""SIGKILL under load, again and again: nothing acknowledged is lost or doubled, and no committed offset goes back."""
+"""One broker is killed under load, again and again. `__main__.py` combines the usual load with the usual fault."""

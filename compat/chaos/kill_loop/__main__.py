@@ -1,37 +1,33 @@
 """`python -m compat.kill_loop --target klamm|kafka --rounds 20`: a table of the rounds, and the totals as JSON.
 
-Exit status 1 when a promise was broken; the broker's directory is then kept.
+The exit status is 1 if a promise was broken; the broker's directory is then kept.
 """
 
 from __future__ import annotations
 
-import argparse
 import sys
-from pathlib import Path
-from typing import Any
 
-from compat.chaos.command import carry_out
-from compat.chaos.kill_loop.loop import Killer
-from compat.harness.targets import KafkaTarget, KlammTarget
+from compat.chaos.command import broker_of, carry_out, parser_with
+from compat.chaos.load import BrokerLoad
+from compat.chaos.loop import Broker, Row, kills, run_rounds
+
+
+def run(broker: Broker, load: BrokerLoad, rounds: int, seed: int) -> Row:
+    totals = run_rounds(load, kills(broker, load, seed), rounds)
+    rows = totals["per_round"]
+    return totals | {
+        "in_flight_at_kills": sum(row["in_flight"] for row in rows),
+        "start_ms_max": max((row["start_ms"] for row in rows), default=0),
+        "recover_ms_max": max((row["recover_ms"] for row in rows), default=0),
+    }
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--target", choices=["klamm", "kafka"], default="klamm")
-    parser.add_argument("--rounds", type=int, default=20)
-    parser.add_argument("--rate", type=int, default=3000, help="records a second (librdkafka; kafka-python a sixth)")
-    parser.add_argument("--seed", type=int, default=1, help="of the moments at which the kills come")
-    parser.add_argument("--json", type=Path, help="write the totals here too")
-    options = parser.parse_args()
-    target = KlammTarget() if options.target == "klamm" else KafkaTarget()
-
-    def loop() -> dict[str, Any]:
-        killer = Killer(target, seed=options.seed, rate=options.rate)
-        killer.run(options.rounds)
-        target.stop()
-        return {"target": options.target} | killer.totals()
-
-    return carry_out(target, loop, json_file=options.json)
+    options = parser_with(__doc__, rounds=20, rate=3000, seed=1, json=None).parse_args()
+    broker = broker_of(options.target)
+    return carry_out(
+        broker, lambda: run(broker, BrokerLoad(broker.bootstrap, options.rate), options.rounds, options.seed), options
+    )
 
 
 if __name__ == "__main__":

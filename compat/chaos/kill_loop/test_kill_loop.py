@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from compat.chaos.kill_loop.loop import TOPIC, Killer
+from compat.chaos.kill_loop.__main__ import run
 from compat.chaos.ledger import Ledger, Reading, make_value, parse_value
+from compat.chaos.load import TOPIC, BrokerLoad
 from compat.harness.targets import Target
 
 Entry = tuple[int, int, bytes | None]
@@ -83,10 +84,9 @@ def test_values_name_their_record() -> None:
 
 
 def test_three_kills(fresh_target: Target) -> None:
-    killer = Killer(fresh_target, seed=3, rate=2000)
-    killer.run(3)
-    assert killer.ledger.violations == []
-    assert killer.totals()["acknowledged"] == killer.totals()["sent"] > 1500
+    totals = run(fresh_target, BrokerLoad(fresh_target.bootstrap, rate=2000), 3, seed=3)
+    assert totals["violations"] == []
+    assert totals["acknowledged"] == totals["sent"] > 1500
 
 
 class _Forgetful:
@@ -105,9 +105,9 @@ class _Forgetful:
 
 
 def test_a_log_cut_in_half_is_found(fresh_target: Target) -> None:
-    killer = Killer(_Forgetful(fresh_target, fresh_target.data_dir), seed=1, rate=2000)
+    load = BrokerLoad(fresh_target.bootstrap, rate=2000)
     try:
-        killer.run(1)
+        run(_Forgetful(fresh_target, fresh_target.data_dir), load, 1, seed=1)
     except TimeoutError:
         pass  # producers may wait for ever for records that the broker has forgotten
-    assert killer.ledger.violations
+    assert load.violations

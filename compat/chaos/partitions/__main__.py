@@ -1,59 +1,129 @@
 """`python -m compat.partitions --target klamm|kafka --rounds 30`: a table of the rounds, times, totals as JSON.
 
-Needs root. Exit status 1 when a promise was broken or something took too long; the nodes' directories are then kept.
+It needs root. The exit status is 1 if a promise was broken or something took too long; the nodes' directories are then
+kept.
 """
 
 from __future__ import annotations
 
-import argparse
+import random
 import sys
-from pathlib import Path
-from typing import Any
+import time
+from collections.abc import Callable, Mapping, Sequence
 
-from compat.chaos.command import carry_out
-from compat.chaos.partitions.loop import CUTS, PARTITION_SETTINGS, Partitioner
-from compat.chaos.partitions.network import Network, missing
+from compat.chaos.command import carry_out, cluster_of, parser_with
+from compat.chaos.load import SETTINGS
+from compat.chaos.loop import Row, distributions, ms_between, run_rounds
+from compat.chaos.partitions.metadata_load import MetadataLoad
+from compat.chaos.partitions.network import Lost, Network, between, missing
 from compat.harness.cluster import ClusterTarget
-from compat.harness.kafka_cluster import KafkaCluster
-from compat.harness.klamm_cluster import KlammCluster
+from compat.harness.cluster_view import active_controller
 
 NODES = (1, 2, 3)
+DURATION_S = (3.0, 12.0)
+# With Kafka's 30 s a follower that is cut from its leader alone would hold up writes for as long.
+PARTITION_SETTINGS: Mapping[str, str] = {**SETTINGS, "replica.lag.time.max.ms": "5000"}
+
+Cut = Callable[[int, Sequence[int]], list[Lost]]
+"""One node and the others -> the packets that get lost."""
+
+
+def _isolated(node: int, others: Sequence[int]) -> list[Lost]:
+    return between([node], others) + between(others, [node])
+
+
+def _mute(node: int, others: Sequence[int]) -> list[Lost]:
+    return between([node], others)
+
+
+def _deaf(node: int, others: Sequence[int]) -> list[Lost]:
+    return between(others, [node])
+
+
+def _without_controllers(node: int, others: Sequence[int]) -> list[Lost]:
+    return [lost for lost in between([node], others) if lost.to_controller]
+
+
+def _two_apart(node: int, others: Sequence[int]) -> list[Lost]:
+    return _isolated(node, others[:1])
+
+
+ISOLATED, LEADER_ALONE = "isolated", "leader alone"
+CUTS: Mapping[str, Cut] = {
+    ISOLATED: _isolated,
+    LEADER_ALONE: _isolated,
+    "mute": _mute,
+    "deaf": _deaf,
+    "without controllers": _without_controllers,
+    "two apart": _two_apart,
+}
+"""Which packets get lost. `leader alone` is the active controller; `without controllers` is another broker."""
 
 
 def cluster_in(network: Network, target: str) -> ClusterTarget:
     """Three nodes, each in its namespace, not started."""
-    places = {node: network.place(node) for node in NODES}
-    if target == "klamm":
-        return KlammCluster(len(NODES), PARTITION_SETTINGS, places=places)
-    return KafkaCluster(len(NODES), PARTITION_SETTINGS, places=places)
+    return cluster_of(target, PARTITION_SETTINGS, places={node: network.place(node) for node in NODES})
 
 
-def run(options: argparse.Namespace, network: Network) -> int:
-    cluster = cluster_in(network, options.target)
+def run(cluster: ClusterTarget, network: Network, rounds: int, seed: int, rate: int, cuts: Sequence[str]) -> Row:
+    """Clients reach every node all the time, also one that no other node follows any more."""
+    entropy = random.Random(seed)
+    load = MetadataLoad(cluster, rate, entropy)
 
-    def loop() -> dict[str, Any]:
-        partitioner = Partitioner(cluster, network, seed=options.seed, rate=options.rate)
-        partitioner.run(options.rounds, options.cut or tuple(CUTS))
-        return {"target": options.target, "seed": options.seed} | partitioner.totals()
+    def cut_off(number: int) -> Row:
+        """`writable_ms` counts from the cut, and may include the wait for the healing; the later times from that."""
+        cut = entropy.choice(cuts)
+        time.sleep(entropy.uniform(0.5, 1.5))
+        controller = active_controller(load.addresses())
+        node = entropy.choice([one for one in NODES if cut != "without controllers" or one != controller])
+        if cut == LEADER_ALONE and controller in NODES:
+            node = controller
+        network.lose(CUTS[cut](node, [one for one in NODES if one != node]))
+        began = time.monotonic()
+        load.mark()
+        time.sleep(entropy.uniform(*DURATION_S))
+        during = load.probes.served_after(began)
+        network.heal()
+        healed = time.monotonic()
+        when = f"round {number} ({cut}), healed"
+        writable = load.await_writable(healed, when)
+        full = load.await_full_isr(load.addresses(), healed, when)
+        return {
+            "cut": cut,
+            "node": node,
+            "was_controller": node == controller,
+            "lasted_ms": ms_between(began, healed),
+            "writable_ms": ms_between(began, during or writable),
+            "writable_healed_ms": ms_between(healed, writable),
+            "full_isr_ms": ms_between(healed, full),
+        }
 
-    return carry_out(cluster, loop, beside=options.beside, json_file=options.json)
+    totals = run_rounds(load, cut_off, rounds)
+    rows = totals["per_round"]
+    times = {f"writable, {cut}": [row["writable_ms"] for row in rows if row["cut"] == cut] for cut in sorted(CUTS)}
+    times["writable after the healing"] = [row["writable_healed_ms"] for row in rows]
+    times["full ISR after the healing"] = [row["full_isr_ms"] for row in rows]
+    return {
+        "seed": seed,
+        **totals,
+        "metadata_operations": sum(row["operations"] for row in rows),
+        "metadata_answers": sum(row["answered"] for row in rows),
+        "times": distributions(times),
+    }
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--target", choices=["klamm", "kafka"], default="klamm")
-    parser.add_argument("--rounds", type=int, default=30)
-    parser.add_argument("--rate", type=int, default=2000, help="records a second, a quarter of them by kafka-python")
-    parser.add_argument("--seed", type=int, default=1, help="of the cuts, their nodes and how long they last")
+    parser = parser_with(__doc__, rounds=30, rate=2000, seed=1, json=None, beside=None)
     parser.add_argument("--cut", action="append", choices=list(CUTS), help="only this one; may be repeated")
-    parser.add_argument("--json", type=Path, help="write the totals here too")
-    parser.add_argument("--beside", type=Path, help="the JSON of another run: ratios to its times")
     options = parser.parse_args()
     if lacking := missing():
         print(f"no partitions here: {'; '.join(lacking)}", file=sys.stderr)
         return 2
     with Network(NODES) as network:
-        return run(options, network)
+        cluster, cuts = cluster_in(network, options.target), options.cut or list(CUTS)
+        return carry_out(
+            cluster, lambda: run(cluster, network, options.rounds, options.seed, options.rate, cuts), options
+        )
 
 
 if __name__ == "__main__":

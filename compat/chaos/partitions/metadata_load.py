@@ -1,4 +1,7 @@
-"""Changes of the metadata by clients of every node: topics that come and go all the time, and what was seen of them."""
+"""The usual load, and a client of each node that creates and deletes topics all the time.
+
+These requests are raw and never retried, because the check is about the response to each of them.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,10 @@ import threading
 import time
 from collections.abc import Sequence
 
+from compat.chaos.load import ClusterLoad
+from compat.chaos.loop import Row
 from compat.chaos.partitions.linearizable import CREATE, DELETE, LOOK, Operation, is_linearizable
+from compat.harness.cluster import ClusterTarget
 from compat.harness.cluster_view import ask_any, view
 from compat.harness.waiting import wait_until
 from klamm.kproto import errors
@@ -94,7 +100,36 @@ class Changer(threading.Thread):
         return None if answer is None else answer.responses[0].error_code
 
 
-def look(addresses: Sequence[str], names: Sequence[str], history: History) -> list[str]:
+class MetadataLoad(ClusterLoad):
+    """Each round has topics and a history of its own."""
+
+    def __init__(self, cluster: ClusterTarget, rate: int, entropy: random.Random) -> None:
+        super().__init__(cluster, rate)
+        self._entropy = entropy
+        self._round = 0
+
+    def await_load(self) -> None:
+        super().await_load()
+        self._round += 1
+        self._names = [f"made-{self._round}-{name}" for name in range(NAMES)]
+        self._history = History()
+        self._changers = [
+            Changer(address, self._names, self._history, self._entropy.randrange(1 << 30))
+            for address in self.addresses()
+        ]
+        for changer in self._changers:
+            changer.start()
+
+    def check(self) -> Row:
+        for changer in self._changers:
+            changer.stop()
+        row = super().check()
+        for complaint in _look(self.addresses(), self._names, self._history) + self._history.contradictions():
+            self.ledger.violate(complaint)
+        return row | {"operations": self._history.size, "answered": self._history.answered()}
+
+
+def _look(addresses: Sequence[str], names: Sequence[str], history: History) -> list[str]:
     """Note which topics are there, once all brokers say the same; in words, what they do not agree on."""
     time.sleep(_LAG_S)
     seen: list[set[str]] = []

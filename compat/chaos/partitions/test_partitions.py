@@ -9,9 +9,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from compat.chaos.partitions.__main__ import NODES, cluster_in
+from compat.chaos.partitions.__main__ import CUTS, NODES, cluster_in, run
 from compat.chaos.partitions.linearizable import CREATE, DELETE, LOOK, Operation, is_linearizable
-from compat.chaos.partitions.loop import CUTS, Partitioner
 from compat.chaos.partitions.network import Lost, Network, between, missing
 from compat.harness.cluster import ClusterTarget
 
@@ -136,10 +135,8 @@ def cluster(request: pytest.FixtureRequest, network: Network) -> Iterator[Cluste
 
 @needs_network
 def test_three_cuts(network: Network, cluster: ClusterTarget) -> None:
-    partitioner = Partitioner(cluster, network, seed=2, rate=1000)
-    partitioner.run(3, ["leader alone", "without controllers", "deaf"])
-    assert partitioner.ledger.violations == []
-    totals = partitioner.totals()
+    totals = run(cluster, network, 3, seed=2, rate=1000, cuts=["leader alone", "without controllers", "deaf"])
+    assert totals["violations"] == []
     assert totals["acknowledged"] == totals["sent"] > 1500
     assert totals["metadata_answers"] > 20
 

@@ -6,49 +6,90 @@ and xfsprogs. Exit status 1 when a promise was broken (the broker's files are ke
 
 from __future__ import annotations
 
-import argparse
-import json
 import os
+import shutil
 import sys
 import tempfile
 import time
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from compat.chaos.power_cut.running import run_recovery_point, run_synced
-from compat.chaos.power_cut.volume import missing
+from compat.chaos.command import parser_with, print_faults, summary
+from compat.chaos.kill_loop import __main__ as kill_loop
+from compat.chaos.loop import Row, kills, run_rounds
+from compat.chaos.power_cut import recovery_point, synced
+from compat.chaos.power_cut.volume import PoweredBroker, Volume, missing
+from compat.harness.targets import KafkaTarget, KlammTarget
 
 _OWN_MOUNTS = "KLAMM_POWER_CUT_OWN_MOUNTS"
 
 
+def run_synced(kind: str, directory: Path, rounds: int, *, seed: int, rate: int) -> Row:
+    """Cuts while every response waits for a sync."""
+
+    def run(broker: PoweredBroker) -> Row:
+        return kill_loop.run(broker, synced.SyncedLoad(broker.bootstrap, rate), rounds, seed)
+
+    return _on_volume(kind, directory, synced.SETTINGS, run)
+
+
+def run_recovery_point(kind: str, directory: Path, rounds: int, *, seed: int) -> Row:
+    """Cuts while syncs run in the background."""
+
+    def run(broker: PoweredBroker) -> Row:
+        load = recovery_point.UnsyncedLoad(broker.bootstrap, broker.volume.path / "data")
+        return run_rounds(load, kills(broker, load, seed, after_s=(0.6, 1.6)), rounds)
+
+    return _on_volume(kind, directory, recovery_point.SETTINGS, run)
+
+
+def _on_volume(kind: str, directory: Path, settings: Mapping[str, str], run: Callable[[PoweredBroker], Row]) -> Row:
+    """Run a broker on a new volume. Its files are deleted unless a promise was broken."""
+    volume = Volume(directory)
+    data_dir = volume.path / "data"
+    target: KlammTarget | KafkaTarget
+    if kind == "klamm":
+        target = KlammTarget(settings, directory=directory / "broker")
+        target.data_dir = data_dir
+    else:
+        target = KafkaTarget({**settings, "log.dirs": str(data_dir)}, directory=directory / "broker")
+    try:
+        target.start()
+        if kind == "kafka":
+            # kafka-storage does not sync bootstrap.checkpoint: a cut soon after would leave it empty.
+            os.sync()
+        result = run(PoweredBroker(target, volume))
+        target.stop()
+    finally:
+        target.kill()
+        volume.unmount()
+    if not result["violations"]:
+        volume.remove()
+        shutil.rmtree(directory)
+    return result
+
+
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--target", choices=["klamm", "kafka"], default="klamm")
-    parser.add_argument("--rounds", type=int, default=50)
-    parser.add_argument("--rate", type=int, default=2000, help="records a second of the rounds with a sync per answer")
-    parser.add_argument("--seed", type=int, default=1, help="of the moments at which the cuts come")
-    options = parser.parse_args()
+    options = parser_with(__doc__, rounds=50, rate=2000, seed=1).parse_args()
     if lacking := missing():
         print(f"power cuts cannot be made here: {'; '.join(lacking)}", file=sys.stderr)
         return 2
     if _OWN_MOUNTS not in os.environ:
-        # Who enters a namespace of his own meanwhile, as `ip netns exec` does, takes copies of all mounts along: what
-        # was shut down would stay in use, and be what is mounted again.
+        # A process that enters a new namespace meanwhile, as `ip netns exec` does, takes copies of all mounts along:
+        # the file system that was shut down would stay in use, and be the one that is mounted again.
         again = ["unshare", "--mount", sys.executable, "-m", "compat.chaos.power_cut", *sys.argv[1:]]
         os.execvpe(again[0], again, {**os.environ, _OWN_MOUNTS: "yes"})
     began = time.monotonic()
     directory = Path(tempfile.mkdtemp(prefix="power-cut-"))
-    synced = -(-options.rounds * 3 // 5)
-    results = {"synced": run_synced(options.target, directory / "synced", synced, seed=options.seed, rate=options.rate)}
-    if options.rounds > synced:
-        rest = options.rounds - synced
-        results["recovery_point"] = run_recovery_point(
-            options.target, directory / "background", rest, seed=options.seed
-        )
+    first = -(-options.rounds * 3 // 5)
+    results = {"synced": run_synced(options.target, directory / "synced", first, seed=options.seed, rate=options.rate)}
+    if rest := options.rounds - first:
+        background = directory / "background"
+        results["recovery_point"] = run_recovery_point(options.target, background, rest, seed=options.seed)
     violations = [violation for result in results.values() for violation in result["violations"]]
-    for violation in violations:
-        print(f"VIOLATION {violation}")
+    print_faults({"violations": violations})
     for name, result in results.items():
-        print(name, json.dumps({key: value for key, value in result.items() if key != "per_round"}))
+        print(name, summary(result))
     print(f"{options.rounds} cuts of {options.target}, {len(violations)} violations, {time.monotonic() - began:.0f} s")
     if violations:
         print(f"the broker's logs are in {directory}", file=sys.stderr)

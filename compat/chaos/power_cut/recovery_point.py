@@ -1,4 +1,4 @@
-"""Rounds with syncs in the background only: what the recovery point vouches for must outlive every cut of the power.
+"""The workload with syncs in the background only: what the recovery point vouches for must outlive every power cut.
 
 A producer's records may be lost here, acknowledged as they are; those below the recovery point that the disk had after
 the cut may not, and nothing may ever be read that was not sent. Values name their record and carry a CRC.
@@ -10,16 +10,18 @@ import random
 import threading
 import time
 import zlib
-from dataclasses import asdict, dataclass
+from collections import Counter
 from pathlib import Path
 from typing import Any
 
 import confluent_kafka
 from confluent_kafka import TopicPartition
-from confluent_kafka.admin import AdminClient
-from confluent_kafka.cimpl import NewTopic
 
-from compat.chaos.power_cut.synced import SEGMENT_BYTES, PoweredBroker
+from compat.chaos.loop import Row
+from compat.chaos.power_cut.synced import TOPIC_CONFIG
+from compat.harness.connection import create_topic
+from compat.harness.data_dir import checkpointed
+from klamm.log.disk.checkpoint import RECOVERY_POINT
 
 SETTINGS = {
     "log.flush.scheduler.interval.ms": "100",
@@ -50,100 +52,75 @@ def parse_value(value: bytes | None) -> Value | None:
     return first, second, third
 
 
-@dataclass
-class Round:
-    number: int
-    acknowledged: int
-    vouched_for: int  # of those below the recovery points on the disk after the cut
-    lost: int  # acknowledged, above the recovery point, and gone
-    read: int
-    violations: int
+class UnsyncedLoad:
+    """A producer without retries, which begins again in each round."""
 
-
-class Cutter:
-    """One run against one broker."""
-
-    def __init__(self, broker: PoweredBroker, data_dir: Path, *, seed: int) -> None:
-        self.broker = broker
+    def __init__(self, bootstrap: str, data_dir: Path) -> None:
         self.violations: list[str] = []
-        self.rounds: list[Round] = []
-        self._data_dir = data_dir
-        self._entropy = random.Random(seed)
+        self._bootstrap, self._data_dir = bootstrap, data_dir
         self._sent: set[Value] = set()
         self._acknowledged: list[dict[int, Value]] = [{} for _ in range(PARTITIONS)]
         self._lock = threading.Lock()
-        admin = AdminClient({"bootstrap.servers": broker.bootstrap})
-        config = {"internal.segment.bytes": str(SEGMENT_BYTES)}
-        admin.create_topics([NewTopic(TOPIC, PARTITIONS, 1, config=config)])[TOPIC].result(30)
+        self._round = 0
+        self._totals: Counter[str] = Counter(acknowledged=0, vouched_for=0, lost_unsynced=0)
 
-    def run(self, rounds: int) -> None:
-        print("round  acked  vouched for   lost   read  violations", flush=True)
-        for number in range(1, rounds + 1):
-            done = self._round(number)
-            self.rounds.append(done)
-            print(
-                f"{done.number:5}  {done.acknowledged:5}  {done.vouched_for:11}  {done.lost:5}  {done.read:5}"
-                f"  {done.violations:10}",
-                flush=True,
-            )
+    def start(self) -> None:
+        create_topic(self._bootstrap, TOPIC, PARTITIONS, TOPIC_CONFIG)
 
-    def totals(self) -> dict[str, Any]:
-        return {
-            "rounds": len(self.rounds),
-            "acknowledged": sum(done.acknowledged for done in self.rounds),
-            "vouched_for": sum(done.vouched_for for done in self.rounds),
-            "lost_unsynced": sum(done.lost for done in self.rounds),
-            "violations": self.violations,
-            "per_round": [asdict(done) for done in self.rounds],
-        }
+    def await_load(self) -> None:
+        self._round += 1
+        self._before_round = sum(map(len, self._acknowledged))
+        self._stopping = threading.Event()
+        self._producer = threading.Thread(target=self._produce, args=(self._round, self._stopping), daemon=True)
+        self._producer.start()
 
-    def _violate(self, text: str) -> None:
-        if len(self.violations) < _MAX_REPORTED:
-            self.violations.append(text)
+    def mark(self) -> None:
+        self._stopping.set()
+        self._producer.join(TIMEOUT_S)
+        self._points = checkpointed(self._data_dir, RECOVERY_POINT)
 
-    def _round(self, number: int) -> Round:
-        before = sum(map(len, self._acknowledged))
-        stopping = threading.Event()
-        producer = threading.Thread(target=self._produce, args=(number, stopping), daemon=True)
-        producer.start()
-        time.sleep(self._entropy.uniform(0.6, 1.6))
-        self.broker.kill()
-        stopping.set()
-        producer.join(TIMEOUT_S)
-        acknowledged = sum(map(len, self._acknowledged)) - before
-        points = self._recovery_points()
-        self.broker.start()
-        found = [self._read(partition) for partition in range(PARTITIONS)]
-        vouched_for = lost = 0
-        for partition, there in enumerate(found):
+    def check(self) -> Row:
+        """`vouched_for`: records of this round below the recovery points. `lost`: acknowledged ones above, now gone."""
+        acknowledged = sum(map(len, self._acknowledged)) - self._before_round
+        vouched_for = lost = read = 0
+        for partition in range(PARTITIONS):
+            there, point = self._read(partition), self._points.get((TOPIC, partition), 0)
             for offset, value in self._acknowledged[partition].items():
-                if offset < points[partition]:
-                    vouched_for += value[0] == number
+                if offset < point:
+                    vouched_for += value[0] == self._round
                     if there.get(offset) != value:
                         self._violate(
-                            f"{partition}@{offset}: {value} was synced (recovery point {points[partition]}), "
+                            f"{partition}@{offset}: {value} was synced (recovery point {point}), "
                             f"there is {there.get(offset)}"
                         )
                 elif there.get(offset) != value:
                     lost += 1
             # What is there now is what the next rounds build on.
             self._acknowledged[partition] = there
-        read = sum(map(len, found))
-        return Round(number, acknowledged, vouched_for, lost, read, len(self.violations))
+            read += len(there)
+        self._totals.update(acknowledged=acknowledged, vouched_for=vouched_for, lost_unsynced=lost)
+        return {"acknowledged": acknowledged, "vouched_for": vouched_for, "lost": lost, "read": read}
+
+    def finish(self) -> Row:
+        return dict(self._totals)
+
+    def _violate(self, text: str) -> None:
+        if len(self.violations) < _MAX_REPORTED:
+            self.violations.append(text)
 
     def _produce(self, number: int, stopping: threading.Event) -> None:
         settings = {"acks": "all", "enable.idempotence": False, "retries": 0, "linger.ms": 2, "log_level": 0}
-        settings |= {"bootstrap.servers": self.broker.bootstrap, "message.timeout.ms": 3000}
+        settings |= {"bootstrap.servers": self._bootstrap, "message.timeout.ms": 3000}
         producer = confluent_kafka.Producer(settings)
         count = 0
 
         def on_delivery(value: Value) -> Any:
-            def told(error: Any, message: Any) -> None:
+            def note(error: Any, message: Any) -> None:
                 if error is None:
                     with self._lock:
                         self._acknowledged[message.partition()][message.offset()] = value
 
-            return told
+            return note
 
         while not stopping.is_set():
             for _ in range(40):
@@ -158,22 +135,11 @@ class Cutter:
         producer.purge()
         producer.flush(5)
 
-    def _recovery_points(self) -> list[int]:
-        """What the disk says after the cut."""
-        points = [0] * PARTITIONS
-        path = self._data_dir / "recovery-point-offset-checkpoint"
-        if path.exists():
-            for line in path.read_text().splitlines()[2:]:
-                topic, partition, offset = line.rsplit(" ", 2)
-                if topic == TOPIC:
-                    points[int(partition)] = int(offset)
-        return points
-
     def _read(self, partition: int) -> dict[int, Value]:
         """Everything that a reader gets from the start of a partition to its end."""
         consumer = confluent_kafka.Consumer(
             {
-                "bootstrap.servers": self.broker.bootstrap,
+                "bootstrap.servers": self._bootstrap,
                 "group.id": "reader",
                 "enable.auto.commit": False,
                 "auto.offset.reset": "error",
@@ -181,7 +147,7 @@ class Cutter:
                 "log_level": 0,
             }
         )
-        found: dict[int, Value] = {}
+        values: dict[int, Value] = {}
         try:
             start, end = self._bounds(consumer, partition)
             consumer.assign([TopicPartition(TOPIC, partition, start)])
@@ -189,18 +155,18 @@ class Cutter:
             # and no reader is told so. What was promised is compared by the caller.
             deadline = time.monotonic() + TIMEOUT_S
             silent_since = time.monotonic()
-            while max(found, default=start - 1) < end - 1 and time.monotonic() < min(
+            while max(values, default=start - 1) < end - 1 and time.monotonic() < min(
                 silent_since + SILENCE_S, deadline
             ):
                 for message in consumer.consume(5000, timeout=0.1):
                     if message.error() is not None:
                         self._violate(f"{partition}: reading failed: {message.error()}")
-                        return found
-                    self._take(found, partition, message)
+                        return values
+                    self._take(values, partition, message)
                     silent_since = time.monotonic()
         finally:
             consumer.close()
-        return found
+        return values
 
     def _bounds(self, consumer: confluent_kafka.Consumer, partition: int) -> tuple[int, int]:
         """Log start and end, when the broker has got so far that it leads the partition."""
@@ -214,11 +180,11 @@ class Cutter:
                     raise
                 time.sleep(0.1)
 
-    def _take(self, found: dict[int, Value], partition: int, message: Any) -> None:
+    def _take(self, values: dict[int, Value], partition: int, message: Any) -> None:
         offset, value = message.offset(), parse_value(message.value())
         if value is None or value not in self._sent or value[1] != partition:
             self._violate(f"{partition}@{offset}: nobody sent {message.value()!r:.60}")
             return
-        if offset in found:
+        if offset in values:
             self._violate(f"{partition}@{offset} was read twice")
-        found[offset] = value
+        values[offset] = value

@@ -8,7 +8,7 @@ from pathlib import Path
 import confluent_kafka
 import pytest
 
-from compat.chaos.power_cut import running
+from compat.chaos.power_cut.__main__ import run_recovery_point, run_synced
 from compat.chaos.power_cut.recovery_point import make_value, parse_value
 from compat.chaos.power_cut.volume import Volume, missing
 
@@ -45,14 +45,14 @@ def test_a_cut_takes_what_is_not_synced(tmp_path: Path) -> None:
 @needs_volume
 def test_what_was_answered_behind_a_sync_outlives_cuts(tmp_path: Path) -> None:
     print(f"seed {SEED}")
-    totals = running.run_synced("klamm", tmp_path / "run", 3, seed=SEED, rate=1500)
+    totals = run_synced("klamm", tmp_path / "run", 3, seed=SEED, rate=1500)
     assert totals["violations"] == []
     assert totals["acknowledged"] == totals["sent"] > 1500 and totals["topics_made"] > 5
 
 
 @needs_volume
 def test_what_the_recovery_point_vouches_for_outlives_cuts(tmp_path: Path) -> None:
-    totals = running.run_recovery_point("klamm", tmp_path / "run", 3, seed=SEED)
+    totals = run_recovery_point("klamm", tmp_path / "run", 3, seed=SEED)
     assert totals["violations"] == []
     assert totals["vouched_for"] > 2000
 
@@ -63,7 +63,7 @@ def test_a_broker_that_does_not_sync_is_found(tmp_path: Path, monkeypatch: pytes
     (tmp_path / "sitecustomize.py").write_text("import os\nos.fsync = lambda fd: None\n")
     monkeypatch.setenv("PYTHONPATH", f"{tmp_path}{os.pathsep}{os.environ.get('PYTHONPATH', '')}")
     try:
-        totals = running.run_recovery_point("klamm", tmp_path / "run", 2, seed=SEED)
+        totals = run_recovery_point("klamm", tmp_path / "run", 2, seed=SEED)
     except (confluent_kafka.KafkaException, RuntimeError):
         return  # the topic itself, or all of the metadata, is gone
     assert totals["violations"]

@@ -9,9 +9,12 @@ from __future__ import annotations
 
 import os
 import shutil
+import signal
 import subprocess
 import time
 from pathlib import Path
+
+from compat.harness.targets import KafkaTarget, KlammTarget
 
 SIZE_BYTES = 1 << 30
 _PROGRAMS = ("mkfs.xfs", "xfs_io", "mount", "umount", "unshare")
@@ -75,6 +78,34 @@ class Volume:
         self.unmount()
         self._image.unlink()
         self.path.rmdir()
+
+
+class PoweredBroker:
+    """A broker whose data is on a volume; to the kill loop `kill` is a cut of the power.
+
+    The processor stops with the disk: a broker that ran on while the file system is shut down could be told by an fsync
+    under way that all is well, and answer (`disk_errors` is about a disk that fails under a broker).
+    """
+
+    def __init__(self, target: KlammTarget | KafkaTarget, volume: Volume) -> None:
+        self.target = target
+        self.volume = volume
+        self.bootstrap = target.bootstrap
+        self.start = target.start
+
+    def kill(self) -> None:
+        _freeze(self.target.pid)
+        self.volume.cut()
+        self.target.kill()
+        self.volume.remount()
+
+
+def _freeze(pid: int) -> None:
+    """Stop a process; returns when none of its threads runs. Those that wait for the disk stop before they get on."""
+    os.kill(pid, signal.SIGSTOP)
+    tasks = Path(f"/proc/{pid}/task")
+    while any((task / "stat").read_text().rpartition(")")[2].split()[0] not in "TtDZ" for task in tasks.iterdir()):
+        time.sleep(0.001)
 
 
 def _run(*command: str) -> None:

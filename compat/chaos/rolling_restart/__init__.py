@@ -1,1 +1,1 @@
-"""Nodes that are stopped in order and started again, one after another: no application hears of it."""
+"""Nodes are stopped and started one after another, and no application sees an error. Begin with `__main__.py`."""

@@ -1,1 +1,1 @@
-"""Exactly-once processing while the broker is killed."""
+"""Java clients process records exactly once while brokers and clients are killed. Begin with `workload.py`."""

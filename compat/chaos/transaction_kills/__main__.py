@@ -1,44 +1,75 @@
-"""`python -m compat.transaction_kills --rounds 100`: exit status 1 if an input is lost or processed twice."""
+"""`python -m compat.transaction_kills --rounds 100`: the exit status is 1 if an input is lost or processed twice."""
 
 from __future__ import annotations
 
-import argparse
+import random
 import sys
+import tempfile
+import time
+from collections.abc import Callable, Mapping
+from pathlib import Path
 
-from compat.chaos.command import carry_out
-from compat.chaos.transaction_kills.victims import SETTINGS, InTurn, OneBroker, Victims
-from compat.chaos.transaction_kills.workload import run
+from compat.chaos import load
+from compat.chaos.command import broker_of, carry_out, cluster_of, parser_with
+from compat.chaos.loop import Broker, Fault, Row, kills, run_rounds
+from compat.chaos.transaction_kills.workload import OUTPUT, TransactionLoad
 from compat.harness.cluster import ClusterTarget
-from compat.harness.kafka_cluster import KafkaCluster
-from compat.harness.klamm_cluster import KlammCluster
-from compat.harness.targets import KafkaTarget, KlammTarget
+from compat.harness.connection import run_operation
+from klamm.client.routing import find_topic
+from klamm.coordinators.runtime.partitioner import partition_for
+
+SETTINGS: Mapping[str, str] = {**load.SETTINGS, "transaction.state.log.num.partitions": "5"}
+_AFTER_S = (0.0, 0.1)
+_AWAY_S = (0.1, 3.0)
+
+
+def run_on_broker(broker: Broker, rounds: int, seed: int, replicas: int = 1) -> Row:
+    """Kill the broker in each round; it may stand for another node each time."""
+    return _run(broker.bootstrap, replicas, rounds, lambda workload: kills(broker, workload, seed, _AFTER_S))
+
+
+def run_on_cluster(cluster: ClusterTarget, rounds: int, seed: int) -> Row:
+    """Kill in turn the coordinator of a member's transactions, the leader of an output partition, and a member."""
+    entropy = random.Random(seed)
+
+    def restart_leader(topic: str, choose: Callable[[int], int]) -> int:
+        leaders = run_operation(cluster.bootstrap, find_topic(topic)).leaders
+        leader = leaders[choose(len(leaders))]
+        node_id = leader if leader in cluster.nodes else entropy.choice(list(cluster.nodes))
+        cluster.kill(node_id)
+        time.sleep(entropy.uniform(*_AWAY_S))
+        cluster.start([node_id])
+        return node_id
+
+    def kill(workload: TransactionLoad, number: int) -> str:
+        time.sleep(entropy.uniform(*_AFTER_S))
+        member = entropy.choice(workload.members)
+        if number % 3 == 1:
+            node_id = restart_leader("__transaction_state", lambda count: partition_for(member.name, count))
+            return f"coordinator of {member.name}, node {node_id}"
+        if number % 3 == 2:
+            return f"leader, node {restart_leader(OUTPUT, entropy.randrange)}"
+        member.restart()
+        return member.name
+
+    return _run(cluster.bootstrap, 3, rounds, lambda workload: lambda number: {"killed": kill(workload, number)})
+
+
+def _run(bootstrap: str, replicas: int, rounds: int, fault_for: Callable[[TransactionLoad], Fault]) -> Row:
+    with tempfile.TemporaryDirectory(prefix="compat-transactions-") as folder:
+        workload = TransactionLoad(bootstrap, replicas, Path(folder))
+        return run_rounds(workload, fault_for(workload), rounds, table=sys.stderr)
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--target", choices=["klamm", "kafka"], default="klamm")
-    parser.add_argument("--rounds", type=int, default=20, help="kills")
-    parser.add_argument("--seed", type=int, default=1)
+    parser = parser_with(__doc__, rounds=20, seed=1)
     parser.add_argument("--nodes", type=int, choices=[1, 3], default=1, help="3: kill coordinators, leaders, clients")
     options = parser.parse_args()
-    subject, victims = _subject(options)
-
-    def loop() -> dict[str, object]:
-        totals = run(victims, options.rounds, options.seed)
-        subject.stop()
-        return {"target": options.target, "nodes": options.nodes} | totals
-
-    return carry_out(subject, loop)
-
-
-def _subject(options: argparse.Namespace) -> tuple[KlammTarget | KafkaTarget | ClusterTarget, Victims]:
-    """What is started, and what the rounds kill of it."""
-    is_klamm = options.target == "klamm"
     if options.nodes == 1:
-        target = KlammTarget() if is_klamm else KafkaTarget()
-        return target, OneBroker(target)
-    cluster = KlammCluster(3, SETTINGS) if is_klamm else KafkaCluster(3, SETTINGS)
-    return cluster, InTurn(cluster, options.seed)
+        broker = broker_of(options.target)
+        return carry_out(broker, lambda: {"nodes": 1} | run_on_broker(broker, options.rounds, options.seed), options)
+    cluster = cluster_of(options.target, SETTINGS)
+    return carry_out(cluster, lambda: {"nodes": 3} | run_on_cluster(cluster, options.rounds, options.seed), options)
 
 
 if __name__ == "__main__":

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from compat.chaos.transaction_kills.victims import SETTINGS, InTurn, OneBroker
-from compat.chaos.transaction_kills.workload import run, violations
+from compat.chaos.transaction_kills.__main__ import SETTINGS, run_on_broker, run_on_cluster
+from compat.chaos.transaction_kills.workload import violations
 from compat.harness.klamm_cluster import KlammCluster
 from compat.harness.targets import Target
 
@@ -24,11 +24,11 @@ def test_what_is_wrong(values: list[str], complaint: str) -> None:
 
 
 def test_two_kills(fresh_target: Target) -> None:
-    totals = run(OneBroker(fresh_target), 2, seed=1)
+    totals = run_on_broker(fresh_target, 2, seed=1)
     assert totals["violations"] == [] and totals["committed"] >= 6
 
 
 def test_a_coordinator_a_leader_and_a_client_are_killed() -> None:
     with KlammCluster(3, SETTINGS) as cluster:
-        totals = run(InTurn(cluster, seed=1), 3, seed=1)
+        totals = run_on_cluster(cluster, 3, seed=1)
     assert totals["violations"] == [] and totals["committed"] >= 8

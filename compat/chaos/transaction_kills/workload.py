@@ -1,4 +1,4 @@
-"""The rounds: transactions under load, SIGKILL, start.
+"""The workload: programs that read, write and commit their offsets in transactions (src/Transformer.java).
 
 A read_committed consumer follows the outputs. In the end it must have seen each input processed exactly once, and each
 transaction whole.
@@ -6,21 +6,19 @@ transaction whole.
 
 from __future__ import annotations
 
-import random
-import sys
-import tempfile
-import time
+import subprocess
+import threading
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 from confluent_kafka import Consumer, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient
-from confluent_kafka.cimpl import NewTopic
 
-from compat.chaos.transaction_kills.member import Member
-from compat.chaos.transaction_kills.victims import Victims
+from compat.chaos.loop import Row
+from compat.clients.java.jvm import compiled
+from compat.harness import kafka_jars
+from compat.harness.connection import create_topic
 from compat.harness.waiting import wait_until
 
 INPUT, OUTPUT, GROUP = "transaction-kills-in", "transaction-kills-out", "transaction-kills"
@@ -31,11 +29,54 @@ INPUTS = 300
 TRANSACTIONS = 2
 """Committed before the next kill: a client that has just connected has nothing to lose."""
 _END_TIMEOUT_S = 120.0
+_SOURCES = Path(__file__).resolve().parent / "src"
 
 
 def settings(bootstrap: str) -> dict[str, Any]:
     # Lost connections are expected.
     return {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 200, "log_level": 0}
+
+
+class Member:
+    """`name` is its transactional id, over all its lives. `log` has what it prints to standard error."""
+
+    def __init__(self, bootstrap: str, name: str, log: Path) -> None:
+        jars = kafka_jars.KAFKA
+        classpath = kafka_jars.classpath(jars, compiled("Transformer", jars, _SOURCES))
+        options = ["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classpath]
+        self._command = [kafka_jars.program("java"), *options, "Transformer", bootstrap, name, GROUP, INPUT, OUTPUT]
+        self.name, self.committed, self._log = name, 0, log
+        self._process = self._start()
+
+    def _start(self) -> subprocess.Popen[bytes]:
+        with open(self._log, "ab") as log:
+            process = subprocess.Popen(self._command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
+        self._counting = threading.Thread(target=self._count, args=(process,), daemon=True)
+        self._counting.start()
+        return process
+
+    def _count(self, process: subprocess.Popen[bytes]) -> None:
+        """Until the program ends."""
+        assert process.stdin is not None
+        assert process.stdout is not None
+        with process.stdin, process.stdout as lines:
+            for _ in lines:
+                self.committed += 1
+
+    def restart(self) -> None:
+        """SIGKILL, and the next life, which ends the open transaction."""
+        self._process.kill()
+        self._process.wait()
+        self._counting.join()
+        self._process = self._start()
+
+    def stop(self) -> None:
+        """End the program between two transactions."""
+        assert self._process.stdin is not None
+        self._process.stdin.write(b"end")
+        self._process.stdin.flush()
+        self._process.wait(timeout=60)
+        self._counting.join()
 
 
 class Output:
@@ -74,64 +115,60 @@ def violations(values: Sequence[str], sent: int) -> list[str]:
     Each value has the number of its input, its transaction, and the size of that.
     """
     rows = [value.split("|") for value in values]
-    inputs, found = Counter(int(row[0]) for row in rows), Counter(row[1] for row in rows)
+    inputs, seen = Counter(int(row[0]) for row in rows), Counter(row[1] for row in rows)
     lost = [f"input {n} is missing" for n in range(sent) if not inputs[n]]
     twice = [f"input {n} is there {count} times" for n, count in inputs.items() if count > 1]
     sizes = {transaction: int(size) for _, transaction, size in rows}
-    parts = [f"{found[t]} of {size} records of transaction {t}" for t, size in sizes.items() if found[t] != size]
+    parts = [f"{seen[t]} of {size} records of transaction {t}" for t, size in sizes.items() if seen[t] != size]
     return lost + twice + parts
 
 
-def run(victims: Victims, rounds: int, seed: int) -> dict[str, Any]:
-    """Totals and `violations`."""
-    entropy = random.Random(seed)
-    admin = AdminClient(settings(victims.bootstrap))
-    for created in admin.create_topics(
-        [NewTopic(name, PARTITIONS, victims.replicas) for name in (INPUT, OUTPUT)]
-    ).values():
-        created.result()
-    source = Producer({**settings(victims.bootstrap), "enable.idempotence": True})
-    output, sent = Output(victims.bootstrap), 0
-    with tempfile.TemporaryDirectory(prefix="compat-transactions-") as folder:
-        members = [
-            Member(victims.bootstrap, f"member-{n}", Path(folder) / f"member-{n}", GROUP, (INPUT, OUTPUT))
-            for n in range(MEMBERS)
-        ]
-        for number in range(rounds + 1):
-            due = _committed(members) + TRANSACTIONS
-            for _ in range(INPUTS):
-                source.produce(INPUT, b"%d" % sent, partition=sent % PARTITIONS)
-                source.poll(0.001)
-                sent += 1
-            _await_transactions(members, due)
-            if number < rounds:
-                time.sleep(entropy.random() / 10)
-                killed = victims.kill(number, members, OUTPUT)
-                print(
-                    f"round {number + 1}: {_committed(members)} transactions, {output.read()} outputs; killed {killed}",
-                    file=sys.stderr,
-                )
-        assert source.flush(60) == 0
+class TransactionLoad:
+    """`replicas`: of the topics. `folder` gets the logs of the members."""
+
+    def __init__(self, bootstrap: str, replicas: int, folder: Path) -> None:
+        self.violations: list[str] = []
+        self.members: list[Member] = []
+        self._bootstrap, self._folder = bootstrap, folder
+        for name in (INPUT, OUTPUT):
+            create_topic(bootstrap, name, PARTITIONS, replicas=replicas)
+        self._source = Producer({**settings(bootstrap), "enable.idempotence": True})
+        self._output = Output(bootstrap)
+        self._sent = 0
+
+    def start(self) -> None:
+        self.members = [Member(self._bootstrap, f"member-{n}", self._folder / f"member-{n}") for n in range(MEMBERS)]
+
+    def await_load(self) -> None:
+        due = self._committed() + TRANSACTIONS
+        for _ in range(INPUTS):
+            self._source.produce(INPUT, b"%d" % self._sent, partition=self._sent % PARTITIONS)
+            self._source.poll(0.001)
+            self._sent += 1
+        wait_until(
+            lambda: self._committed() >= due,
+            lambda: f"{self._committed()} of {due} transactions",
+            timeout_s=_END_TIMEOUT_S,
+        )
+
+    def mark(self) -> None:
+        """The inputs are the promise, whenever the fault comes."""
+
+    def check(self) -> Row:
+        """Only read on: transactions may still be open."""
+        return {"transactions": self._committed(), "outputs": self._output.read()}
+
+    def finish(self) -> Row:
+        self.await_load()  # the members must go on after the last fault too
+        assert self._source.flush(60) == 0
+        output, sent = self._output, self._sent
         wait_until(lambda: output.read() >= sent, lambda: f"{len(output.values)} of {sent}", timeout_s=_END_TIMEOUT_S)
-        for member in members:
+        for member in self.members:
             member.stop()
-    output.read()
-    output.close()
-    return {
-        "rounds": rounds,
-        "inputs": sent,
-        "committed": _committed(members),
-        "violations": violations(output.values, sent),
-    }
+        output.read()
+        output.close()
+        self.violations += violations(output.values, sent)
+        return {"inputs": sent, "committed": self._committed()}
 
-
-def _committed(members: Sequence[Member]) -> int:
-    return sum(member.committed for member in members)
-
-
-def _await_transactions(members: Sequence[Member], due: int) -> None:
-    wait_until(
-        lambda: _committed(members) >= due,
-        lambda: f"{_committed(members)} of {due} transactions",
-        timeout_s=_END_TIMEOUT_S,
-    )
+    def _committed(self) -> int:
+        return sum(member.committed for member in self.members)

@@ -10,20 +10,20 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka import Producer
 
 from compat.clusters.feature_levels.at_release import KlammAt
 from compat.harness import kafka_cluster, klamm_cluster
 from compat.harness.cluster import NodeTarget
-from compat.harness.connection import Asking
+from compat.harness.cluster_view import view
+from compat.harness.connection import Connection, create_topic
 from compat.harness.releases import RELEASES
 from compat.harness.targets import KafkaTarget
 from compat.harness.waiting import wait_until
+from compat.storage.librdkafka import messages
 from klamm.kproto.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
-from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.elect_leaders import ElectLeadersRequest
-from klamm.kproto.messages.metadata import MetadataRequest
 
 FIRST, SECOND = 1, 2
 RECORDS: Final = 50
@@ -76,48 +76,44 @@ class Pair:
 
     def __init__(self, first: First, second: NodeTarget) -> None:
         self.bootstrap = f"{first.bootstrap},{second.bootstrap}"
-        self._asking = {FIRST: Asking(first.bootstrap), SECOND: Asking(second.bootstrap)}
+        self._connections = {FIRST: Connection(first.bootstrap), SECOND: Connection(second.bootstrap)}
 
     def close(self) -> None:
-        for asking in self._asking.values():
-            asking.close()
+        for connection in self._connections.values():
+            connection.close()
 
     def create_topic(self) -> None:
         """Two partitions on both brokers; each leads one."""
-        rows = [{"partition_index": n, "broker_ids": ids} for n, ids in enumerate(([FIRST, SECOND], [SECOND, FIRST]))]
-        row = {"name": _TOPIC, "num_partitions": -1, "replication_factor": -1, "assignments": rows, "configs": []}
-        result = self._asking[FIRST].ask(CreateTopicsRequest, 7, topics=[row], timeout_ms=30000).topics[0]
-        assert result.error_code == 0, result
+        create_topic(self.bootstrap, _TOPIC, assignments=([FIRST, SECOND], [SECOND, FIRST]))
         self.wait_for_leaders([FIRST, SECOND])
 
     def swap_leaders(self) -> None:
         """Each broker leads the partition that it has followed."""
-        asking = self._asking[FIRST]
+        connection = self._connections[FIRST]
         rows = [{"partition_index": n, "replicas": ids} for n, ids in enumerate(([SECOND, FIRST], [FIRST, SECOND]))]
         topics = [{"name": _TOPIC, "partitions": rows}]
-        moved = asking.ask(AlterPartitionReassignmentsRequest, 0, timeout_ms=30000, topics=topics)
+        moved = connection.ask(AlterPartitionReassignmentsRequest, 0, timeout_ms=30000, topics=topics)
         assert [row.error_code for row in moved.responses[0].partitions] == [0, 0], moved
         partitions = [{"topic": _TOPIC, "partitions": [0, 1]}]
-        asking.ask(ElectLeadersRequest, 2, election_type=0, topic_partitions=partitions, timeout_ms=30000)
+        connection.ask(ElectLeadersRequest, 2, election_type=0, topic_partitions=partitions, timeout_ms=30000)
         self.wait_for_leaders([SECOND, FIRST])
 
     def wait_for_leaders(self, leaders: list[int]) -> None:
         """Until both brokers name these leaders, with all replicas in sync."""
         wanted = [(leader, {FIRST, SECOND}) for leader in leaders]
         wait_until(
-            lambda: all(self._partitions(node_id) == wanted for node_id in self._asking),
-            lambda: {node_id: self._partitions(node_id) for node_id in self._asking},
+            lambda: all(self._partitions(node_id) == wanted for node_id in self._connections),
+            lambda: {node_id: self._partitions(node_id) for node_id in self._connections},
             timeout_s=_TIMEOUT_S,
         )
 
     def _partitions(self, node_id: int) -> list[tuple[int, set[int]]]:
-        topics = self._asking[node_id].ask(MetadataRequest, 12, topics=None).topics
-        found = [sorted(t.partitions, key=lambda p: p.partition_index) for t in topics if t.name == _TOPIC]
-        return [(p.leader_id, set(p.isr_nodes)) for partitions in found for p in partitions]
+        seen = view([self._connections[node_id].bootstrap], [_TOPIC], _TIMEOUT_S)
+        return [(p.leader_id, set(p.isr)) for p in sorted(seen.partitions if seen else ())]
 
     def features(self, node_id: int) -> dict[str, int]:
         """The cluster's levels, as one of the brokers knows them."""
-        answer = self._asking[node_id].ask(
+        answer = self._connections[node_id].ask(
             ApiVersionsRequest, 3, client_software_name="compat", client_software_version="1"
         )
         return {row.name: row.max_version_level for row in answer.finalized_features}
@@ -141,23 +137,4 @@ def produce(bootstrap: str, label: str) -> list[Record]:
 
 def read(bootstrap: str) -> list[Record]:
     """All records, from the leaders."""
-    settings = {"enable.partition.eof": True, "enable.auto.commit": False}  # its coordinator may be down
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "r", **settings})
-    consumer.assign([TopicPartition(_TOPIC, partition, OFFSET_BEGINNING) for partition in (0, 1)])
-    found: list[Record] = []
-    ends: set[int | None] = set()
-
-    def is_read() -> bool:
-        for message in consumer.consume(1000, 0.1):
-            if (error := message.error()) is None:
-                found.append((message.partition(), message.value()))
-            else:
-                assert error.code() == KafkaError._PARTITION_EOF, error
-                ends.add(message.partition())
-        return len(ends) == 2
-
-    try:
-        wait_until(is_read, "the end of both partitions", timeout_s=_TIMEOUT_S)
-    finally:
-        consumer.close()
-    return found
+    return [(message.partition(), message.value()) for message in messages(bootstrap, [(_TOPIC, 0), (_TOPIC, 1)])]

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
 
 from compat.harness import kafka_cluster
 from compat.harness.cluster import NodeTarget
-from compat.harness.connection import OF_GROUP, OF_SHARE, OF_TRANSACTION, Asking
+from compat.harness.cluster_view import Partition, view
+from compat.harness.connection import OF_GROUP, OF_SHARE, OF_TRANSACTION, Connection
 from compat.harness.klamm_cluster import KlammCluster
 from compat.harness.waiting import wait_until
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
-from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.uuids import uuid_text
 
 KLAMM, KAFKA = 1, 2
@@ -72,24 +72,24 @@ class Pair:
 
     def _create_coordinators(self) -> None:
         """The first request for each kind of coordinator creates its topic."""
-        asking = self.ask(KLAMM)
+        connection = self.ask(KLAMM)
         keys = {OF_GROUP: "any", OF_TRANSACTION: "any", OF_SHARE: f"any:{uuid_text(bytes([1] * 16))}:0"}
 
         def exist() -> bool:
-            found = [
-                asking.ask(FindCoordinatorRequest, 6, key_type=kind, coordinator_keys=[key]).coordinators[0]
+            coordinators = [
+                connection.ask(FindCoordinatorRequest, 6, key_type=kind, coordinator_keys=[key]).coordinators[0]
                 for kind, key in keys.items()
             ]
-            return not any(coordinator.error_code for coordinator in found)
+            return not any(coordinator.error_code for coordinator in coordinators)
 
         try:
             wait_until(exist, "the coordinators' topics", timeout_s=_TIMEOUT_S)
         finally:
-            asking.close()
+            connection.close()
 
-    def ask(self, node_id: int) -> Asking:
+    def ask(self, node_id: int) -> Connection:
         """A new connection to a broker."""
-        return Asking(self._nodes[node_id].bootstrap)
+        return Connection(self._nodes[node_id].bootstrap)
 
     def start(self, node_id: int) -> None:
         """Start a broker that does not run, and wait until it has all records."""
@@ -98,15 +98,7 @@ class Pair:
 
     def wait_until_in_sync(self, node_id: int) -> None:
         """Until a broker knows both as in-sync replicas of all partitions."""
-        asking = self.ask(node_id)
-        try:
-            wait_until(
-                lambda: {isr for _, isr in _partitions(asking).values()} == {(KLAMM, KAFKA)},
-                lambda: _partitions(asking),
-                timeout_s=_TIMEOUT_S,
-            )
-        finally:
-            asking.close()
+        self._await(node_id, lambda partition: set(partition.isr) == {KLAMM, KAFKA})
 
     def end(self, node_id: int, kill: bool) -> None:
         """Stop or kill a broker, and wait until the other one leads all partitions."""
@@ -116,30 +108,20 @@ class Pair:
             self._nodes[node_id].kill()
         else:
             self._nodes[node_id].stop()
-        asking = self.ask(other)
-        try:
-            wait_until(
-                lambda: {leader for leader, _ in _partitions(asking).values()} == {other},
-                lambda: _partitions(asking),
-                timeout_s=_TIMEOUT_S,
-            )
-        finally:
-            asking.close()
+        self._await(other, lambda partition: partition.leader_id == other)
 
     def coordinator(self) -> int:
         """The broker that coordinates transactions."""
-        asking = self.ask(KLAMM)
-        try:
-            return _partitions(asking)["__transaction_state", 0][0]
-        finally:
-            asking.close()
+        return next(row.leader_id for row in self._partitions(KLAMM) if row.topic == "__transaction_state")
 
+    def _await(self, node_id: int, is_so: Callable[[Partition], bool]) -> None:
+        """Wait until a broker knows partitions, and the condition holds for all of them."""
+        wait_until(
+            lambda: set(map(is_so, self._partitions(node_id))) == {True},
+            lambda: self._partitions(node_id),
+            timeout_s=_TIMEOUT_S,
+        )
 
-def _partitions(asking: Asking) -> dict[tuple[str, int], tuple[int, tuple[int, ...]]]:
-    """Leader and in-sync replicas of each partition."""
-    response = asking.ask(MetadataRequest, 12, topics=None)
-    return {
-        (topic.name, row.partition_index): (row.leader_id, tuple(sorted(row.isr_nodes)))
-        for topic in response.topics
-        for row in topic.partitions
-    }
+    def _partitions(self, node_id: int) -> list[Partition]:
+        seen = view([self._nodes[node_id].bootstrap], timeout_s=_TIMEOUT_S)
+        return seen.partitions if seen else []

@@ -6,10 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from compat.chaos.transaction_kills.victims import OneBroker
-from compat.chaos.transaction_kills.workload import run
+from compat.chaos.transaction_kills.__main__ import run_on_broker
 from compat.clusters.mixed_quorum.pair import KAFKA, KLAMM, Pair
-from compat.storage.shared_directory.clients import EXPIRES, SETTINGS, TOPICS, advance_all, all_clients, begin_all
+from compat.harness.connection import await_leaders, create_topic
+from compat.storage.place import EXPIRES
+from compat.storage.shared_directory.clients import SETTINGS, TOPICS, advance_all, all_clients, begin_all
 from compat.storage.shared_directory.streams_group import INTERNAL_TOPICS
 
 pytestmark = [pytest.mark.needs("java", "javac", "mvn"), pytest.mark.timeout(600)]
@@ -19,26 +20,26 @@ def test_all_clients_continue(tmp_path: Path) -> None:
     """Groups of all kinds and open transactions continue with each new coordinator."""
     clients = all_clients()
     with Pair(tmp_path, {**SETTINGS, **EXPIRES}) as pair:
-        asking = pair.ask(KLAMM)
+        connection = pair.ask(KLAMM)
         for name, partitions in (TOPICS | INTERNAL_TOPICS).items():
-            asking.request_topic(name, partitions)
+            create_topic(pair.bootstrap, name, partitions)
         pair.end(KAFKA, kill=False)
-        asking.wait_for_all()
-        begin_all(clients, asking)
+        await_leaders(connection.bootstrap)
+        begin_all(clients, connection)
         for node_id, kill in ((KLAMM, False), (KAFKA, True), (KLAMM, True)):
-            advance_all(clients, asking)
-            asking.close()
+            advance_all(clients, connection)
+            connection.close()
             other = KLAMM + KAFKA - node_id
             pair.start(other)
             pair.end(node_id, kill)
-            asking = pair.ask(other)
-            asking.wait_for_all()
-        advance_all(clients, asking)
-        asking.close()
+            connection = pair.ask(other)
+            await_leaders(connection.bootstrap)
+        advance_all(clients, connection)
+        connection.close()
 
 
 class Alternating:
-    """The cluster as the broker of `run`: each time, the coordinator is killed or stopped."""
+    """The cluster as the broker of `run_on_broker`: each time, the coordinator is killed or stopped."""
 
     def __init__(self, pair: Pair) -> None:
         self.bootstrap = pair.bootstrap
@@ -58,7 +59,7 @@ def test_each_record_is_processed_once(tmp_path: Path) -> None:
     """Transactions write to partitions of both brokers, so that each coordinator has markers written by the other."""
     with Pair(tmp_path, {}) as pair:
         broker = Alternating(pair)
-        totals = run(OneBroker(broker, replicas=2), 4, seed=1)
+        totals = run_on_broker(broker, 4, seed=1, replicas=2)
         assert totals["violations"] == [] and totals["committed"] >= 10
         first = broker.ended[0][0]
         second = KLAMM + KAFKA - first

@@ -9,11 +9,10 @@ from typing import Any
 
 import pytest
 from confluent_kafka import Consumer, Producer
-from confluent_kafka.admin import AdminClient
-from confluent_kafka.cimpl import NewTopic
 from kafka import KafkaConsumer, TopicPartition
 
 from compat.harness.cluster import ClusterTarget
+from compat.harness.connection import create_topic
 from compat.harness.kafka_cluster import KafkaCluster
 from compat.harness.klamm_cluster import KlammCluster
 
@@ -34,9 +33,7 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[ClusterTarget]:
     racks = {node_id: {"broker.rack": f"rack-{node_id}"} for node_id in (1, 2, 3)}
     kind = KafkaCluster if request.config.getoption("--target") == "kafka" else KlammCluster
     with kind(3, SETTINGS, node_overrides=racks) as made:
-        admin = AdminClient({"bootstrap.servers": made.bootstrap})
-        placed = NewTopic(TOPIC, 1, replica_assignment=[[LEADER, FOLLOWER, 3]])
-        admin.create_topics([placed])[TOPIC].result(30)
+        create_topic(made.bootstrap, TOPIC, assignments=[[LEADER, FOLLOWER, 3]])
         yield made
 
 

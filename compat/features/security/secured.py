@@ -10,11 +10,11 @@ from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from compat.harness import providers
+from compat.harness.connection import create_topic
 from compat.harness.ports import free_port
 from compat.harness.targets import KafkaTarget, KlammTarget
 from klamm.client.wire_client import WireClient
 from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsResponse
-from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.presets.preset import USER, USERS, Preset, parse_kinds, preset
 from klamm.presets.snippets import librdkafka, properties
 from klamm.presets.users import scram_credentials
@@ -91,15 +91,11 @@ def secured(
         target.allow_key_set(url)
     target.start()
     try:
-        with WireClient(target.bootstrap) as client:
-            if chosen.has_scram_users:
+        if chosen.has_scram_users:
+            with WireClient(target.bootstrap) as client:
                 client.ask(scram_credentials(SystemEntropy()), 0, AlterUserScramCredentialsResponse)
-            topic = CreateTopicsRequest.CreatableTopic
-            rows = [
-                topic(name=f"t{number}", num_partitions=1, replication_factor=1, assignments=[], configs=[])
-                for number in range(TOPICS)
-            ]
-            client.ask(CreateTopicsRequest(topics=rows, timeout_ms=20_000), 7, CreateTopicsResponse)
+        for number in range(TOPICS):
+            create_topic(target.bootstrap, f"t{number}")
         yield Secured(chosen._replace(token_url=token_url), f"127.0.0.1:{port}", folder)
         target.stop()
     finally:

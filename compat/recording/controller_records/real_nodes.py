@@ -9,13 +9,12 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from compat.harness.cluster import CONTROLLER_ID_FIRST
+from compat.harness.connection import Connection
 from compat.harness.kafka_cluster import KafkaCluster
 from compat.harness.waiting import wait_until
-from compat.kit.differential.run import fit
 from compat.recording.controller_records.log_reading import Json, MetadataLogReader
 from klamm.kproto.catalog import message_class
 from klamm.metadata.image.partition import PartitionRegistration
-from klamm.testing.wire import WireClient
 
 _SETTLE_TIMEOUT_S = 60.0
 SETTINGS = {
@@ -35,11 +34,10 @@ class Nodes:
         self.steps: list[Json] = []
         self._log = MetadataLogReader(cluster.data_dir(CONTROLLER_ID_FIRST))
         address = f"127.0.0.1:{cluster.nodes[CONTROLLER_ID_FIRST].controller_port}"
-        self._wire = WireClient(address, 30.0, "controller-records")
+        self._connection = Connection(address)
 
     def ask(self, name: str, version: int, **values: Any) -> Any:
-        request = fit(message_class(f"{name}Request"), version, **values)
-        return self._wire.ask(request, version, message_class(f"{name}Response"))
+        return self._connection.ask(message_class(f"{name}Request"), version, **values)
 
     def until(self, step: str, is_there: Callable[[], bool]) -> None:
         """Note what is written until the image says `is_there`."""

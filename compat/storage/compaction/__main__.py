@@ -12,8 +12,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from compat.storage.compaction.making import CODECS
 from compat.storage.compaction.rounds import Round, run, run_with_small_map
+from compat.storage.librdkafka import CODECS
 
 
 def report(done: Round) -> str:

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from compat.harness.data_dir import checkpointed
 from compat.storage.compaction.making import TOPIC, TOPIC_CONFIG, CleaningKafka
 from compat.storage.compaction.reading import read
 from klamm.kproto import records
@@ -45,7 +46,7 @@ class Cleaned(NamedTuple):
 
 
 def cleaned_up_to(data_dir: Path) -> int | None:
-    return checkpoint.read_offsets(RealDisk(), str(data_dir / checkpoint.CLEANER_OFFSET)).get(_KEY)
+    return checkpointed(data_dir, checkpoint.CLEANER_OFFSET).get(_KEY)
 
 
 def by_kafka(kafka: CleaningKafka, *, to_the_end: bool = False) -> Cleaned:

@@ -9,10 +9,12 @@ from __future__ import annotations
 import random
 import shutil
 from collections.abc import Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from compat.harness.targets import KafkaTarget, Target, log4j_settings
+from compat.storage.librdkafka import Producer
 from compat.storage.place import KlammAsKafka
 
 TOPIC = "compacted"
@@ -24,7 +26,6 @@ TOPIC_CONFIG: Mapping[str, str] = {
     "file.delete.delay.ms": "0",
     "message.timestamp.type": "CreateTime",
 }
-CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 CHUNK = 500
 NEVER_MS = 3_600_000
 
@@ -56,51 +57,27 @@ class WritingKlamm(KlammAsKafka):
         self.port, self.data_dir = node.port, node.data_dir
 
 
-def create_topic(kafka: Target, config: Mapping[str, str]) -> None:
-    from confluent_kafka.admin import AdminClient, NewTopic
-
-    admin = AdminClient({"bootstrap.servers": kafka.bootstrap})
-    admin.create_topics([NewTopic(TOPIC, 1, 1, config=dict(config))])[TOPIC].result(30)
-
-
 class Writer:
     """Writes records by a seed. Producers stay open, so that their sequence numbers run over all segments."""
 
     def __init__(self, bootstrap: str, *, keys: int, seed: int, codecs: Sequence[str], abort_share: float) -> None:
-        from confluent_kafka import Producer
-
         self._random = random.Random(seed)
         self._keys = keys
         self._seed = seed
         self._codecs = codecs
         self._abort_share = abort_share
-        self._errors: list[Any] = []
-        self._common = {
-            "bootstrap.servers": bootstrap,
-            "linger.ms": 20,
-            "batch.num.messages": 200,
-            "enable.idempotence": True,
-        }
-        self._plain = [Producer({**self._common, "compression.type": codec}) for codec in codecs]
-        self._plain.append(Producer({**self._common, "enable.idempotence": False}))
+        self._producer = partial(Producer, bootstrap, linger_ms=20, batch_num_messages=200, enable_idempotence=True)
+        self._plain = [self._producer(compression_type=codec) for codec in codecs]
+        self._plain.append(self._producer(enable_idempotence=False))
         self._transactional = self._new_transactional()
 
-    def _new_transactional(self) -> list[Any]:
-        from confluent_kafka import Producer
-
-        made = []
-        for n, codec in enumerate(("none", self._codecs[len(self._codecs) // 2], "none")):
-            producer = Producer(
-                {
-                    **self._common,
-                    "compression.type": codec,
-                    "transactional.id": f"t{n}-{self._seed}",
-                    "transaction.timeout.ms": 900_000,
-                }
+    def _new_transactional(self) -> list[Producer]:
+        return [
+            self._producer(
+                compression_type=codec, transactional_id=f"t{n}-{self._seed}", transaction_timeout_ms=900_000
             )
-            producer.init_transactions(30)
-            made.append(producer)
-        return made
+            for n, codec in enumerate(("none", self._codecs[len(self._codecs) // 2], "none"))
+        ]
 
     def settle(self) -> None:
         """Wait until the coordinator knows that all transactions have ended: it lets no producer begin before.
@@ -120,20 +97,12 @@ class Writer:
         number = self._random.randrange(self._keys)
         return f"key-{number}".encode() * (1 if number % 10 else 1 + number % 70)
 
-    def _send(self, producer: Any, count: int) -> None:
-        def delivered(error: Any, _: Any) -> None:
-            if error is not None:
-                self._errors.append(error)
-
+    def _send(self, producer: Producer, count: int) -> None:
         for _ in range(count):
-            headers = [("h", b"1"), ("n", None)] if self._random.random() < 0.1 else None
-            producer.produce(TOPIC, key=self._key(), value=self._value(), headers=headers, partition=0,
-                             on_delivery=delivered)  # fmt: skip
+            headers: Any = [("h", b"1"), ("n", None)] if self._random.random() < 0.1 else None
+            producer.produce(TOPIC, key=self._key(), value=self._value(), headers=headers, partition=0)
             producer.poll(0)
-
-    def _flush(self, producer: Any) -> None:
-        if producer.flush(60) or self._errors:
-            raise RuntimeError(f"records were not written: {self._errors[:3]}")
+        producer.await_acknowledgements()
 
     def write(self, count: int) -> None:
         """`count` records, by turns of all producers. Each transaction is a turn; some turns overlap."""
@@ -141,9 +110,7 @@ class Writer:
         while written < count:
             size = min(CHUNK, count - written)
             if self._random.random() < 0.5:
-                producer = self._random.choice(self._plain)
-                self._send(producer, size)
-                self._flush(producer)
+                self._send(self._random.choice(self._plain), size)
             else:
                 self._transaction(size)
             written += size
@@ -152,27 +119,20 @@ class Writer:
         """`count` records outside of transactions."""
         for producer in self._plain:
             self._send(producer, count // len(self._plain))
-            self._flush(producer)
 
     def _transaction(self, count: int) -> None:
         producer, beside = self._random.choice(self._transactional), self._random.choice(self._plain)
         producer.begin_transaction()
         within = self._random.randrange(1, count) if count > 1 else count
         self._send(producer, within)
-        self._flush(producer)
         self._send(beside, count - within)
-        self._flush(beside)
-        if self._random.random() < self._abort_share:
-            producer.abort_transaction(30)
-        else:
-            producer.commit_transaction(30)
+        producer.end_transaction(commit=self._random.random() >= self._abort_share)
 
     def leave_one_open(self, count: int) -> None:
         """Begin a transaction that nobody ends: the cleaner must stop before it."""
         producer = self._transactional[0]
         producer.begin_transaction()
         self._send(producer, count)
-        self._flush(producer)
 
 
 def write(

@@ -11,10 +11,12 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from compat.harness.connection import create_topic
 from compat.storage.compaction import making
 from compat.storage.compaction.cleaning import Cleaned, by_kafka, by_klamm, kafka_time_ms
-from compat.storage.compaction.making import TOPIC, CleaningKafka, WritingKlamm, copy_of, create_topic
+from compat.storage.compaction.making import TOPIC, CleaningKafka, WritingKlamm, copy_of
 from compat.storage.compaction.reading import Survivors, differences, read, survivors
+from compat.storage.librdkafka import CODECS
 from klamm.log.cleaner.plan import CleanerSettings
 
 
@@ -41,7 +43,7 @@ def run(
     keys: int = 1000,
     seed: int = 1,
     rounds: int = 3,
-    codecs: Sequence[str] = making.CODECS,
+    codecs: Sequence[str] = CODECS,
     jvm_options: Sequence[str] = (),
     say: Callable[[str], None] = lambda _: None,
     is_klamms: bool = False,
@@ -125,7 +127,7 @@ def with_topic(
     writer = WritingKlamm(source) if is_klamms else source
     writer.start()
     try:
-        create_topic(writer, config)
+        create_topic(writer.bootstrap, TOPIC, 1, config)
         making.write(writer, records, keys=keys, seed=seed, codecs=codecs, abort_share=abort_share)
         writer.stop()
     finally:

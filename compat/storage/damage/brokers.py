@@ -9,12 +9,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from compat.harness.connection import create_topic
 from compat.harness.targets import KafkaTarget, KlammTarget, Target
 from compat.storage.damage.comparing import Difference
 from compat.storage.damage.copies import Copy, copy_sparse
 from compat.storage.damage.facts import Facts, file_facts
 from compat.storage.damage.opening import Opened
-from compat.storage.damage.responses import TIMES, TOPIC, Asking, Told, expected
+from compat.storage.damage.responses import TIMES, TOPIC, Told, expected, responses
 from compat.storage.damage.template import SETTINGS
 
 _CLEAN = ".kafka_cleanshutdown"
@@ -36,9 +37,7 @@ class Served(NamedTuple):
 def serve(target: Target, copies: Sequence[Copy], masters: Path) -> dict[int, Served]:
     """Start the broker on those copies, all clean or none; ask; stop it cleanly."""
     target.start()
-    asking = Asking(target.bootstrap)
-    asking.create_topic(len(copies), SETTINGS)
-    asking.close()
+    create_topic(target.bootstrap, TOPIC, len(copies), SETTINGS)
     target.stop()
     for partition, copy in enumerate(copies):
         directory = target.data_dir / f"{TOPIC}-{partition}"
@@ -51,9 +50,7 @@ def serve(target: Target, copies: Sequence[Copy], masters: Path) -> dict[int, Se
     if not copies[0].is_clean:
         (target.data_dir / _CLEAN).unlink()
     target.start()
-    asking = Asking(target.bootstrap)
-    told = asking.ask(list(range(len(copies))))
-    asking.close()
+    told = responses(target.bootstrap, len(copies))
     target.stop()
     return {
         copy.number: Served(told[partition], file_facts(target.data_dir / f"{TOPIC}-{partition}"))

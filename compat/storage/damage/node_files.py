@@ -13,8 +13,10 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from compat.harness.connection import create_topic
 from compat.harness.targets import KafkaTarget, KlammTarget
-from compat.storage.damage.responses import TOPIC, Asking
+from compat.storage.damage.responses import TOPIC, responses
+from compat.storage.librdkafka import Producer
 
 PARTITIONS = 2
 _RECORDS = 40
@@ -146,16 +148,12 @@ class Node:
 
     def prepare(self) -> None:
         """Make the topic, and keep the directory as a clean stop and as SIGKILL leave it."""
-        from confluent_kafka import Producer
-
         self.target.start()
-        asking = Asking(self.target.bootstrap)
-        asking.create_topic(PARTITIONS, {})
-        asking.close()
-        producer = Producer({"bootstrap.servers": self.target.bootstrap, "linger.ms": 5, "enable.idempotence": True})
+        create_topic(self.target.bootstrap, TOPIC, PARTITIONS)
+        producer = Producer(self.target.bootstrap, linger_ms=5, enable_idempotence=True)
         for number in range(_RECORDS):
             producer.produce(TOPIC, f"record {number}" * 20, partition=number % PARTITIONS)
-            producer.flush(30)
+            producer.await_acknowledgements()
         for is_clean in (False, True):
             self.target.stop() if is_clean else self.target.kill()
             shutil.copytree(self.target.data_dir, self._places[is_clean])
@@ -172,19 +170,12 @@ class Node:
         except RuntimeError as error:
             return NodeOutcome(str(error).splitlines()[0], ())
         try:
-            return self._ask()
+            told = responses(self.target.bootstrap, PARTITIONS)
+            return NodeOutcome("", tuple((row["latest"][1], len(row["records"]["batches"])) for row in told))
         except (OSError, RuntimeError, IndexError) as error:
             return NodeOutcome(f"{type(error).__name__}: {error}", ())
         finally:
             self.target.kill()
-
-    def _ask(self) -> NodeOutcome:
-        asking = Asking(self.target.bootstrap)
-        try:
-            told = asking.ask(list(range(PARTITIONS)))
-        finally:
-            asking.close()
-        return NodeOutcome("", tuple((row["latest"][1], len(row["records"]["batches"])) for row in told.values()))
 
 
 def choose(seed: int, count: int | None) -> list[NodeCase]:

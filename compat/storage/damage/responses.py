@@ -1,26 +1,24 @@
-"""What a consumer is told of every partition, by raw requests: offsets by ListOffsets, records by Fetch.
+"""The responses of a broker about every partition: offsets by ListOffsets, records by Fetch, and all errors.
 
-`expected` says the same from the files of a log, so that klamm's answers are checked without looking at Kafka's.
+`expected` derives the same from the files of a log, so that klamm's responses are checked without looking at Kafka's.
 """
 
 from __future__ import annotations
 
 import itertools
 import operator
-import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from compat.kit.differential.run import fit
+from compat.harness.connection import COMMITTED, TIMEOUT_S, UNCOMMITTED, Connection
+from compat.harness.waiting import wait_until
 from compat.storage.damage.comparing import spans
 from compat.storage.damage.facts import Facts, sound_batches
 from compat.storage.damage.opening import Opened
+from klamm.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP
 from klamm.kproto import errors, records
-from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
-from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
-from klamm.kproto.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
-from klamm.testing.wire import WireClient
 
 TOPIC: Final = "d"
 TIMES: Final = (4_000_000_000_000, 4_000_000_103_000, 4_000_000_209_000, 5_000_000_000_000)
@@ -28,8 +26,6 @@ TIMES: Final = (4_000_000_000_000, 4_000_000_103_000, 4_000_000_209_000, 5_000_0
 
 The first two are not compared where compaction was: Kafka's lookup ends in a segment whose late batches it has emptied.
 """
-_OFFSETS_VERSION, _FETCH_VERSION, _CREATE_VERSION = 8, 12, 5
-_SETTLE_TIMEOUT_S = 60.0
 _RETRIED = {
     errors.LEADER_NOT_AVAILABLE, errors.NOT_LEADER_OR_FOLLOWER, errors.UNKNOWN_TOPIC_OR_PARTITION,
     errors.OFFSET_NOT_AVAILABLE,
@@ -38,91 +34,63 @@ _RETRIED = {
 Told = dict[str, Any]
 
 
-class Asking:
-    """A connection to one broker whose topic `d` has the copies as partitions."""
-
-    def __init__(self, bootstrap: str) -> None:
-        self._wire = WireClient(bootstrap, 60.0, "damage")
-
-    def close(self) -> None:
-        self._wire.close()
-
-    def create_topic(self, partitions: int, settings: dict[str, str]) -> None:
-        configs = [{"name": name, "value": value} for name, value in settings.items()]
-        topic = {"name": TOPIC, "num_partitions": partitions, "replication_factor": 1, "configs": configs}
-        request = fit(CreateTopicsRequest, _CREATE_VERSION, topics=[topic], timeout_ms=30_000)
-        answer = self._wire.ask(request, _CREATE_VERSION, CreateTopicsResponse)
-        if answer.topics[0].error_code != errors.NONE:
-            raise RuntimeError(f"CreateTopics: {answer.topics[0].error_message}")
-        self._settled(list(range(partitions)))
-
-    def ask(self, partitions: list[int]) -> dict[int, Told]:
-        """All that is told of those partitions."""
-        told: dict[int, Told] = {partition: {} for partition in partitions}
-        latest = self._settled(partitions)
-        questions: dict[str, tuple[int, int]] = {
-            "earliest": (-2, 0), "latest": (-1, 0), "latest committed": (-1, 1), "max timestamp": (-3, 0),
-            **{f"by time {at}": (at, 0) for at in TIMES},
-        }  # fmt: skip
+def responses(bootstrap: str, partitions: int) -> list[Told]:
+    """Everything about each partition of the topic `d`, whose partitions are the copies."""
+    indexes = range(partitions)
+    told: list[Told] = [{} for _ in indexes]
+    questions = {
+        "earliest": (EARLIEST, UNCOMMITTED),
+        "latest": (LATEST, UNCOMMITTED),
+        "latest committed": (LATEST, COMMITTED),
+        "max timestamp": (MAX_TIMESTAMP, UNCOMMITTED),
+        **{f"by time {at}": (at, UNCOMMITTED) for at in TIMES},
+    }
+    with Connection(bootstrap) as connection:
+        with suppress(TimeoutError):  # then the error is the result
+            wait_until(
+                lambda: all(row.error_code not in _RETRIED for row in connection.list_offsets(TOPIC, indexes, LATEST)),
+                timeout_s=TIMEOUT_S,
+                pause_s=0.1,
+            )
         for name, (timestamp, isolation) in questions.items():
-            rows = latest if name == "latest" else self._offsets(partitions, timestamp, isolation)
-            for partition, row in rows.items():
-                # A latest offset has no timestamp; epochs of the brokers' own restarts are not the log's.
-                told[partition][name] = row[:3] if timestamp not in (-1, -2) else (row[0], row[2])
-        for partition in partitions:
-            start = told[partition]["earliest"][1]
-            for isolation, name in ((0, "records"), (1, "committed")):
-                told[partition][name] = self._read(partition, start, isolation)
-        return told
+            for row in connection.list_offsets(TOPIC, indexes, timestamp, isolation):
+                # The ends of a log have no timestamp; epochs of the brokers' own restarts are not the log's.
+                at = () if timestamp in (EARLIEST, LATEST) else (row.timestamp,)
+                told[row.partition_index][name] = (row.error_code, *at, row.offset)
+        for index, facts in enumerate(told):
+            for isolation, name in ((UNCOMMITTED, "records"), (COMMITTED, "committed")):
+                facts[name] = _read(connection, index, facts["earliest"][1], isolation)
+    return told
 
-    def _offsets(self, partitions: list[int], timestamp: int, isolation: int) -> dict[int, tuple[int, int, int]]:
-        """(error, timestamp, offset) by partition."""
-        rows = [{"partition_index": n, "current_leader_epoch": -1, "timestamp": timestamp} for n in partitions]
-        topics = [{"name": TOPIC, "partitions": rows}]
-        request = fit(ListOffsetsRequest, _OFFSETS_VERSION, replica_id=-1, isolation_level=isolation, topics=topics)
-        answer = self._wire.ask(request, _OFFSETS_VERSION, ListOffsetsResponse)
-        return {row.partition_index: (row.error_code, row.timestamp, row.offset) for row in answer.topics[0].partitions}
 
-    def _settled(self, partitions: list[int]) -> dict[int, tuple[int, int, int]]:
-        deadline = time.monotonic() + _SETTLE_TIMEOUT_S
-        while True:
-            rows = self._offsets(partitions, -1, 0)
-            if not any(row[0] in _RETRIED for row in rows.values()) or time.monotonic() > deadline:
-                return rows
-            time.sleep(0.1)
+def _read(connection: Connection, index: int, offset: int, isolation: int) -> Told:
+    """The batches from `offset` on, by base offset, and the aborted transactions in the responses."""
+    batches: dict[int, bytes] = {}
+    aborted: set[tuple[int, int]] = set()
+    while True:
+        response = connection.fetch(TOPIC, index, offset, isolation)
+        aborted |= {(row.producer_id, row.first_offset) for row in response.aborted_transactions or ()}
+        after = offset
+        for first, last, data in _whole_batches(bytes(response.records or b"")):
+            batches[first] = data
+            after = max(after, last + 1)
+        if after == offset or response.error_code:
+            return {
+                "error": response.error_code,
+                "batches": batches,
+                "aborted": sorted(aborted),
+                "start": response.log_start_offset,
+                "stable": response.last_stable_offset,
+                "end": response.high_watermark,
+            }
+        offset = after
 
-    def _read(self, partition: int, start: int, isolation: int) -> Told:
-        """The batches from `start` on, as (offset, sound) pairs, their bytes, and the aborted transactions told."""
-        offset = start
-        found: Told = {"error": 0, "batches": {}, "aborted": set(), "start": -1, "stable": -1, "end": -1}
-        while True:
-            answer = self._fetch(partition, offset, isolation)
-            found["error"] = answer.error_code
-            found["start"], found["stable"] = answer.log_start_offset, answer.last_stable_offset
-            found["end"] = answer.high_watermark
-            found["aborted"] |= {(row.producer_id, row.first_offset) for row in answer.aborted_transactions or ()}
-            data = bytes(answer.records or b"")
-            batches, _ = spans(data)
-            ends = [*list(batches)[1:], spans(data)[1]] if batches else []
-            after = offset
-            for (at, (base, last, _)), end in zip(batches.items(), ends, strict=True):
-                found["batches"][base] = data[at:end]
-                after = max(after, last + 1)
-            if after == offset or answer.error_code:
-                found["aborted"] = sorted(found["aborted"])
-                return found
-            offset = after
 
-    def _fetch(self, partition: int, offset: int, isolation: int) -> Any:
-        row = {
-            "partition": partition, "current_leader_epoch": -1, "fetch_offset": offset, "last_fetched_epoch": -1,
-            "log_start_offset": -1, "partition_max_bytes": 1 << 24,
-        }  # fmt: skip
-        request = fit(
-            FetchRequest, _FETCH_VERSION, replica_id=-1, max_wait_ms=0, min_bytes=0, max_bytes=1 << 25,
-            isolation_level=isolation, session_id=0, session_epoch=-1, topics=[{"topic": TOPIC, "partitions": [row]}],
-        )  # fmt: skip
-        return self._wire.ask(request, _FETCH_VERSION, FetchResponse).responses[0].partitions[0]
+def _whole_batches(data: bytes) -> Iterator[tuple[int, int, bytes]]:
+    """The first offset, the last offset and the bytes of each batch, sound or not."""
+    batches, stop = spans(data)
+    for at, end in itertools.pairwise([*batches, stop]):
+        yield *batches[at][:2], data[at:end]
 
 
 def is_sound(base: int, data: bytes) -> bool:
@@ -165,24 +133,22 @@ def _readable(logs: dict[int, bytes], start: int, end: int) -> dict[int, bytes]:
 
     A segment whose next batch lies in the range of the following one is a file under a wrong name, and passed over.
     """
-    found: dict[int, bytes] = {}
+    readable: dict[int, bytes] = {}
     bases = sorted(logs)
     offset = start
     while offset < end:
         place = max([n for n, base in enumerate(bases) if base <= offset], default=0)
         after = offset
         for base, following in zip(bases[place:], [*bases[place + 1 :], end], strict=True):
-            batches, stop = spans(logs[base])
-            ends = [*list(batches)[1:], stop] if batches else []
-            for (at, (first, last, _)), behind in zip(batches.items(), ends, strict=True):
+            for first, last, data in _whole_batches(logs[base]):
                 if last >= after and first < end:
                     if after == offset and first >= following:
                         break
-                    found[first] = logs[base][at:behind]
+                    readable[first] = data
                     after = last + 1
             if after > offset:
                 break
         if after == offset:
             break
         offset = after
-    return found
+    return readable

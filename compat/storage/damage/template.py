@@ -11,16 +11,21 @@ import json
 import shutil
 import tempfile
 import time
+from functools import partial
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from compat.harness import kafka_jars
+from compat.harness.connection import create_topic, run_operation
+from compat.harness.data_dir import checkpointed
 from compat.harness.targets import KafkaTarget
 from compat.harness.waiting import wait_until
+from compat.storage.librdkafka import CODECS, Producer
+from klamm.client.topics import delete_records
+from klamm.log.disk.checkpoint import LOG_START_OFFSET
 
 INDEX_INTERVAL_BYTES = 400
 LOGS = ("rich", "trimmed", "compacted")
-CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 SETTINGS = {
     "internal.segment.bytes": "6000",
     "index.interval.bytes": str(INDEX_INTERVAL_BYTES),
@@ -80,7 +85,8 @@ def _make(place: Path) -> None:
     )
     try:
         kafka.start()
-        _create(kafka)
+        for name in LOGS:
+            create_topic(kafka.bootstrap, name, 1, SETTINGS | (COMPACTION if name == "compacted" else {}))
         for phase in range(_PHASES):
             _write(kafka, phase)
             if phase == 1:
@@ -93,27 +99,16 @@ def _make(place: Path) -> None:
         kafka.start()
         kafka.stop()
         _copy(kafka, place, "clean")
-        starts = _checkpoint(kafka.data_dir / "log-start-offset-checkpoint")
+        starts = checkpointed(kafka.data_dir, LOG_START_OFFSET)
         (place / "templates.json").write_text(json.dumps({name: starts.get((name, 0), 0) for name in LOGS}))
     finally:
         kafka.remove()
 
 
-def _create(kafka: KafkaTarget) -> None:
-    from confluent_kafka.admin import AdminClient, NewTopic
-
-    admin = AdminClient({"bootstrap.servers": kafka.bootstrap})
-    topics = [NewTopic(name, 1, 1, config={**SETTINGS, **(COMPACTION if name == "compacted" else {})}) for name in LOGS]
-    for future in admin.create_topics(topics).values():
-        future.result(_TIMEOUT_S)
-
-
 def _write(kafka: KafkaTarget, phase: int) -> None:
-    from confluent_kafka import Producer
-
     count = 0
 
-    def send(producer: Any, topic: str, records: int) -> None:
+    def send(producer: Producer, topic: str, records: int) -> None:
         nonlocal count
         for _ in range(records):
             count += 1
@@ -121,21 +116,17 @@ def _write(kafka: KafkaTarget, phase: int) -> None:
             at = _TIMESTAMP + phase * 100_000 + count * 20 - (3000 if count % 37 == 0 else 0)
             value = None if topic == "compacted" and count % 11 == 0 else (f"{topic}{phase}{count} " * (count % 9 + 1))
             producer.produce(topic, value, key=f"k{count % 17}", timestamp=at, headers={"n": str(count)})
-        producer.flush(_TIMEOUT_S)
+        producer.await_acknowledgements()
 
-    def producer(**settings: Any) -> Any:
-        return Producer({"bootstrap.servers": kafka.bootstrap, "linger.ms": 20, **settings})
-
+    producer = partial(Producer, kafka.bootstrap, linger_ms=20)
     plain = producer(acks=1)
     for codec in CODECS:
-        idempotent = producer(**{"enable.idempotence": True, "compression.type": codec})
+        idempotent = producer(enable_idempotence=True, compression_type=codec)
         for topic in LOGS:
             for size in (5, 1, 12, 3):
                 send(idempotent, topic, size)
             send(plain, topic, 3)
-    pairs = [producer(**{"transactional.id": f"{name}{phase}", "transaction.timeout.ms": 900000}) for name in "ab"]
-    for one in pairs:
-        one.init_transactions(_TIMEOUT_S)
+    pairs = [producer(transactional_id=f"{name}{phase}", transaction_timeout_ms=900000) for name in "ab"]
     for number in range(3):
         for one in pairs:
             one.begin_transaction()
@@ -145,7 +136,7 @@ def _write(kafka: KafkaTarget, phase: int) -> None:
                     send(one, topic, size)
         send(plain, "rich", 2)
         for one, commit in zip(pairs, (number != 1, number == 1), strict=True):
-            one.commit_transaction(_TIMEOUT_S) if commit else one.abort_transaction(_TIMEOUT_S)
+            one.end_transaction(commit=commit)
     for topic in LOGS:
         send(plain, topic, 4)
     if phase == _PHASES - 1:
@@ -156,15 +147,9 @@ def _write(kafka: KafkaTarget, phase: int) -> None:
 
 
 def _delete_records(kafka: KafkaTarget) -> None:
-    from confluent_kafka import TopicPartition
-    from confluent_kafka.admin import AdminClient
-
-    admin = AdminClient({"bootstrap.servers": kafka.bootstrap})
     directory = kafka.data_dir / "trimmed-0"
     bases = sorted(int(path.stem) for path in directory.glob("*.log"))
-    wanted = [TopicPartition("trimmed", 0, bases[2] + 7)]
-    for future in admin.delete_records(wanted).values():
-        future.result(_TIMEOUT_S)
+    run_operation(kafka.bootstrap, delete_records({("trimmed", 0): bases[2] + 7}))
     first = directory / f"{bases[0]:020d}.log"
     wait_until(lambda: not first.exists() and not list(directory.glob("*.deleted")), "retention", timeout_s=_TIMEOUT_S)
 
@@ -189,8 +174,3 @@ def _make_sparse(path: Path) -> None:
     with open(path, "r+b") as file:
         file.truncate(len(used))
         file.truncate(len(data))
-
-
-def _checkpoint(path: Path) -> dict[tuple[str, int], int]:
-    rows = [line.split() for line in path.read_text().splitlines()[2:]]
-    return {(topic, int(partition)): int(offset) for topic, partition, offset in rows}

@@ -1,208 +1,147 @@
-"""A client that tells error codes as they come: no retries, one request at a time, values that say whose they are."""
+"""A client that reports errors as they come: no retries unless requested, and values that name their partition."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from typing import Any
 
-from klamm.kproto import errors, records
-from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
-from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
-from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
-from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
-from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
-from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
-from klamm.kproto.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
-from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
-from klamm.testing.wire import WireClient
+from compat.harness.cluster_view import view
+from compat.harness.connection import OF_GROUP, Connection
+from compat.harness.waiting import wait_until
+from klamm.kproto import records
+from klamm.kproto.errors import name_of
+from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest
+from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
+from klamm.kproto.messages.offset_commit import OffsetCommitRequest
+from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
 
 TOPIC = "disk"
-NO_ANSWER = -2
-"""What stands for the code when the broker has gone."""
-_NOT_YET = (errors.NOT_LEADER_OR_FOLLOWER, errors.LEADER_NOT_AVAILABLE, errors.UNKNOWN_TOPIC_OR_PARTITION)
-
-
-def name_of(code: int) -> str:
-    """An error code in words."""
-    return "gone" if code == NO_ANSWER else "NONE" if code == 0 else errors.info(code).name
+NONE, GONE = "NONE", "gone"
+"""Errors have Kafka's names; GONE stands for the error when the broker has gone."""
+_NOT_YET = ("NOT_LEADER_OR_FOLLOWER", "LEADER_NOT_AVAILABLE", "UNKNOWN_TOPIC_OR_PARTITION")
+_TIMEOUT_S = 15.0
 
 
 class Client:
-    """Talks to one broker; a broken connection is opened anew for the next request."""
+    """Talks to one broker; a broken connection is opened again for the next request."""
 
     def __init__(self, address: str) -> None:
         self._address = address
-        self._wire: WireClient | None = None
-        self.acknowledged: dict[int, dict[int, bytes]] = {}
-        """Partition to offset to value of everything that was acknowledged."""
+        self._open: Connection | None = None
+        self._acknowledged: dict[int, dict[int, bytes]] = {}
+        """Partition to offset to value."""
         self._sent = 0
 
     def close(self) -> None:
-        if self._wire is not None:
-            self._wire.close()
-            self._wire = None
+        if self._open is not None:
+            self._open.close()
+            self._open = None
 
-    def _connection(self) -> WireClient:
-        if self._wire is None:
-            self._wire = WireClient(self._address, timeout_s=15)
-        return self._wire
-
-    def create(self, partitions: int, configs: dict[str, str]) -> None:
-        """Create the topic, and wait until every partition has a leader."""
-        row = CreateTopicsRequest.CreatableTopic
-        topic = row(
-            name=TOPIC,
-            num_partitions=partitions,
-            replication_factor=1,
-            assignments=[],
-            configs=[row.CreatableTopicConfig(name=key, value=value) for key, value in configs.items()],
-        )
-        request = CreateTopicsRequest(topics=[topic], timeout_ms=10_000)
-        (result,) = self._connection().ask(request, 5, CreateTopicsResponse).topics
-        assert result.error_code == 0, result
-        self.wait_for_leaders(range(partitions))
-
-    def leaders(self) -> dict[int, int]:
-        """Partition to leader, -1 where there is none."""
-        request = MetadataRequest(topics=[MetadataRequest.MetadataRequestTopic(name=TOPIC)])
-        (topic,) = self._connection().ask(request, 9, MetadataResponse).topics
-        return {row.partition_index: row.leader_id for row in topic.partitions}
+    def _connection(self) -> Connection:
+        if self._open is None:
+            self._open = Connection(self._address, _TIMEOUT_S)
+        return self._open
 
     def wait_for_leaders(self, partitions: Iterable[int], *, there: bool = True, timeout_s: float = 30) -> bool:
         """Wait until the partitions have a leader, or have none; False when that does not come."""
         wanted = set(partitions)
-        deadline = time.monotonic() + timeout_s
-        while time.monotonic() < deadline:
-            try:
-                leaders = self.leaders()
-                if wanted <= {index for index, leader in leaders.items() if (leader >= 0) == there}:
-                    return True
-            except OSError:
-                self.close()
-            time.sleep(0.05)
-        return False
 
-    def produce(self, partition: int, size: int = 1000, count: int = 1) -> int:
-        """Send one batch and note it when it is acknowledged; the error code, NO_ANSWER when the broker has gone."""
+        def is_so() -> bool:
+            seen = view([self._address], [TOPIC], _TIMEOUT_S)
+            return seen is not None and wanted <= {p.number for p in seen.partitions if (p.leader_id >= 0) == there}
+
+        try:
+            return wait_until(is_so, timeout_s=timeout_s, pause_s=0.05)
+        except TimeoutError:
+            return False
+
+    def produce(self, partition: int, size: int = 1000, count: int = 1) -> str:
+        """Send one batch, and note it if it is acknowledged. Returns the error."""
         self._sent += 1
         value = f"{partition}/{self._sent}/".encode().ljust(size, b".")
         now_ms = time.time_ns() // 1_000_000
-        rows = [records.Record(n, now_ms, None, value) for n in range(count)]
-        data = ProduceRequest.TopicProduceData
-        request = ProduceRequest(
-            acks=-1,
-            timeout_ms=5000,
-            topic_data=[
-                data(
-                    name=TOPIC,
-                    partition_data=[
-                        data.PartitionProduceData(index=partition, records=records.build_batch(rows, base_offset=0))
-                    ],
-                )
-            ],
-        )
+        batch = records.build_batch([records.Record(n, now_ms, None, value) for n in range(count)], base_offset=0)
         try:
-            (topic,) = self._connection().ask(request, 9, ProduceResponse).responses
+            error, offset = self._connection().produce(TOPIC, batch, partition, version=9, timeout_ms=5000)
         except OSError:
             self.close()
-            return NO_ANSWER
-        (row,) = topic.partition_responses
-        if row.error_code == 0:
-            noted = self.acknowledged.setdefault(partition, {})
-            for n in range(count):
-                noted[row.base_offset + n] = value
-        return row.error_code
+            return GONE
+        if error == NONE:
+            self._acknowledged.setdefault(partition, {}).update(dict.fromkeys(range(offset, offset + count), value))
+        return error
 
-    def produce_until_led(self, partition: int, timeout_s: float = 30) -> int:
+    def produce_until_led(self, partition: int, timeout_s: float = 30) -> str:
         """As `produce`, again while the broker does not know yet that it leads: so does any client, for 30 s or more.
 
         Metadata names a leader before that broker has begun to lead.
         """
         deadline = time.monotonic() + timeout_s
-        while (code := self.produce(partition)) in _NOT_YET and time.monotonic() < deadline:
+        while (error := self.produce(partition)) in _NOT_YET and time.monotonic() < deadline:
             time.sleep(0.1)
-        return code
+        return error
 
-    def fetch(self, partition: int, offset: int) -> tuple[int, list[tuple[int, bytes | None]]]:
-        """(error code, (offset, value) of what was read)."""
-        topic = FetchRequest.FetchTopic
-        request = FetchRequest(
-            max_wait_ms=100,
-            min_bytes=1,
-            max_bytes=50_000_000,
-            topics=[
-                topic(
-                    topic=TOPIC,
-                    partitions=[
-                        topic.FetchPartition(partition=partition, fetch_offset=offset, partition_max_bytes=50_000_000)
-                    ],
-                )
-            ],
-        )
+    def fetch(self, partition: int, offset: int) -> tuple[str, list[tuple[int, bytes | None]]]:
+        """The error, and offset and value of each record that was read."""
         try:
-            (answer,) = self._connection().ask(request, 11, FetchResponse).responses
+            response = self._connection().fetch(TOPIC, partition, offset)
         except OSError:
             self.close()
-            return NO_ANSWER, []
-        (row,) = answer.partitions
-        found = []
-        for batch in records.batches(row.records or b""):
+            return GONE, []
+        rows = []
+        for batch in records.batches(response.records or b""):
             records.validate_batch(batch.view)
-            found += [(record.offset, record.value) for record in records.iter_records(batch)]
-        return row.error_code, [pair for pair in found if pair[0] >= offset]
+            rows += [(record.offset, record.value) for record in records.iter_records(batch) if record.offset >= offset]
+        return name_of(response.error_code), rows
 
     def check(self, partition: int) -> list[str]:
         """Read a partition from its beginning; what is missing or wrong of what was acknowledged, in words."""
-        expected = self.acknowledged.get(partition, {})
+        expected = self._acknowledged.get(partition, {})
         read: dict[int, bytes | None] = {}
         offset = 0
         while True:
-            code, found = self.fetch(partition, offset)
-            if code:
-                return [f"partition {partition} cannot be read at {offset}: {name_of(code)}"]
-            if not found:
+            error, rows = self.fetch(partition, offset)
+            if error != NONE:
+                return [f"partition {partition} cannot be read at {offset}: {error}"]
+            if not rows:
                 break
-            read.update(found)
-            offset = found[-1][0] + 1
+            read.update(rows)
+            offset = rows[-1][0] + 1
         wrong = [f"partition {partition}, offset {at}" for at, value in expected.items() if read.get(at) != value]
         if sorted(read) != list(range(len(read))):
             wrong.append(f"partition {partition} has holes")
         foreign = [at for at, value in read.items() if not (value or b"").startswith(f"{partition}/".encode())]
         return wrong + [f"partition {partition}, offset {at} was never sent there" for at in foreign]
 
-    def find_coordinator(self, group: str, timeout_s: float = 0) -> int:
-        """The error code, asked again until there is none or the time is over."""
-        deadline = time.monotonic() + timeout_s
-        while True:
-            answer = self._connection().ask(FindCoordinatorRequest(key=group, key_type=0), 3, FindCoordinatorResponse)
-            if not answer.error_code or time.monotonic() >= deadline:
-                return answer.error_code
-            time.sleep(0.05)
+    def find_coordinator(self, group: str, timeout_s: float = 0) -> str:
+        """The error of the last attempt."""
+        ask = self._connection().ask
+        response = _retried(lambda: ask(FindCoordinatorRequest, 3, key=group, key_type=OF_GROUP), timeout_s)
+        return name_of(response.error_code)
 
-    def commit(self, group: str, offset: int, timeout_s: float = 0) -> int:
-        """Commit an offset as a consumer without a group's members does; the error code, of the last try."""
-        topic = OffsetCommitRequest.OffsetCommitRequestTopic
-        row = topic.OffsetCommitRequestPartition(partition_index=0, committed_offset=offset, committed_metadata="")
-        request = OffsetCommitRequest(group_id=group, member_id="", topics=[topic(name=TOPIC, partitions=[row])])
-        deadline = time.monotonic() + timeout_s
-        while True:
-            (answer,) = self._connection().ask(request, 7, OffsetCommitResponse).topics
-            code = answer.partitions[0].error_code
-            if not code or time.monotonic() >= deadline:
-                return code
-            time.sleep(0.05)
+    def commit(self, group: str, offset: int, timeout_s: float = 0) -> str:
+        """Commit an offset as a consumer outside of a group does. Returns the error of the last attempt."""
+        row = {"partition_index": 0, "committed_offset": offset, "committed_metadata": ""}
+        values = {"group_id": group, "member_id": "", "topics": [{"name": TOPIC, "partitions": [row]}]}
+        ask = self._connection().ask
+        result = _retried(lambda: ask(OffsetCommitRequest, 7, **values).topics[0].partitions[0], timeout_s)
+        return name_of(result.error_code)
 
     def committed(self, group: str, timeout_s: float = 10) -> int:
-        """The offset that was committed last, -1 for none; read until it can be."""
-        topic = OffsetFetchRequest.OffsetFetchRequestTopic(name=TOPIC, partition_indexes=[0])
-        deadline = time.monotonic() + timeout_s
-        while True:
-            answer = self._connection().ask(OffsetFetchRequest(group_id=group, topics=[topic]), 5, OffsetFetchResponse)
-            if not answer.error_code or time.monotonic() >= deadline:
-                return answer.topics[0].partitions[0].committed_offset
-            time.sleep(0.05)
+        """The offset that was committed last, -1 for none."""
+        ask, topics = self._connection().ask, [{"name": TOPIC, "partition_indexes": [0]}]
+        response = _retried(lambda: ask(OffsetFetchRequest, 5, group_id=group, topics=topics), timeout_s)
+        return int(response.topics[0].partitions[0].committed_offset)
 
-    def directory_errors(self) -> list[int]:
+    def directory_errors(self) -> list[str]:
         """The error of each log directory, in the order of their paths."""
-        answer = self._connection().ask(DescribeLogDirsRequest(topics=None), 4, DescribeLogDirsResponse)
-        return [row.error_code for row in sorted(answer.results, key=lambda row: row.log_dir)]
+        response = self._connection().ask(DescribeLogDirsRequest, 4, topics=None)
+        return [name_of(row.error_code) for row in sorted(response.results, key=lambda row: row.log_dir)]
+
+
+def _retried(attempt: Callable[[], Any], timeout_s: float) -> Any:
+    """The first result without an error, or the last one when the time is over."""
+    deadline = time.monotonic() + timeout_s
+    while (result := attempt()).error_code and time.monotonic() < deadline:
+        time.sleep(0.05)
+    return result

@@ -13,8 +13,9 @@ from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
 from typing import Any, Final
 
+from compat.harness.connection import create_topic
 from compat.storage.disk_errors.broker import Disks
-from compat.storage.disk_errors.client import TOPIC, Client, name_of
+from compat.storage.disk_errors.client import NONE, TOPIC, Client
 from compat.storage.disk_errors.shim import EIO, ENOSPC, EROFS
 
 PARTITIONS: Final = 4
@@ -161,13 +162,13 @@ class Run:
         target, scenario = self.disks.target, self.scenario
         target.start()
         self.client = Client(target.bootstrap)
-        self.client.create(PARTITIONS, scenario.configs)
+        create_topic(target.bootstrap, TOPIC, PARTITIONS, scenario.configs)
         lost, kept = self._places()
         self.lost_group, self.kept_group = self._groups()
         for partition in range(PARTITIONS):
             for _ in range(5):
                 code = self.client.produce(partition, count=3)
-                assert code == 0, name_of(code)
+                assert code == NONE, code
         if scenario.at_start:
             self._stop()
         scenario.break_it(self.disks)
@@ -206,12 +207,12 @@ class Run:
 
     def _groups(self) -> tuple[str, str]:
         """(a group whose coordinator has its partition in the second directory, one in the first), both committed."""
-        assert self.client.find_coordinator("any", timeout_s=20) == 0
+        assert self.client.find_coordinator("any", timeout_s=20) == NONE
         found: dict[bool, str] = {}
         for number in range(100):
             group = f"group-{number}"
             name = f"__consumer_offsets-{java_hash(group) % OFFSETS_PARTITIONS}"
-            if self.client.commit(group, 7, timeout_s=20) == 0:
+            if self.client.commit(group, 7, timeout_s=20) == NONE:
                 found.setdefault((self.disks.second / name).is_dir(), group)
             if len(found) == 2:
                 break
@@ -221,27 +222,27 @@ class Run:
     def _until_it_fails(self, partition: int) -> str:
         for _ in range(_TRIES):
             code = self.client.produce(partition, self.scenario.value_size)
-            if code:
-                return name_of(code)
+            if code != NONE:
+                return code
             time.sleep(0.05)
-        return "NONE"
+        return NONE
 
     def _watch(self, lost: int, kept: int) -> None:
         seen, client = self.seen, self.client
         if not self.scenario.at_start:
             seen.first_error = self._until_it_fails(lost)
-        seen.neighbour = name_of(client.produce(kept))
+        seen.neighbour = client.produce(kept)
         seen.leaderless = client.wait_for_leaders([lost], there=False, timeout_s=15)
-        seen.later_produce = name_of(client.produce(lost))
-        seen.later_fetch = name_of(client.fetch(lost, 0)[0])
-        seen.directories = [name_of(code) for code in client.directory_errors()]
-        seen.coordinator = name_of(client.find_coordinator(self.lost_group))
-        seen.later_commit = name_of(client.commit(self.lost_group, 8))
-        seen.neighbour_commit = name_of(client.commit(self.kept_group, 8, timeout_s=5))
+        seen.later_produce = client.produce(lost)
+        seen.later_fetch = client.fetch(lost, 0)[0]
+        seen.directories = client.directory_errors()
+        seen.coordinator = client.find_coordinator(self.lost_group)
+        seen.later_commit = client.commit(self.lost_group, 8)
+        seen.neighbour_commit = client.commit(self.kept_group, 8, timeout_s=5)
         for _ in range(3):
             code = client.produce(kept)
-            if code:
-                seen.neighbour = name_of(code)
+            if code != NONE:
+                seen.neighbour = code
         seen.wrong += client.check(kept)
         seen.stopped = not self.disks.is_running
 
@@ -253,18 +254,15 @@ class Run:
         self.seen.stopped = self.disks.exit_status(5) not in (None, 0)
 
     def _check_all(self) -> None:
-        client = Client(self.disks.target.bootstrap)
-        client.acknowledged = self.client.acknowledged
-        client._sent = 100_000
-        self.client = client
+        client = self.client
         back = client.wait_for_leaders(range(PARTITIONS))
         codes = [client.produce_until_led(partition) for partition in range(PARTITIONS)]
-        self.seen.after = ",".join(sorted({name_of(code) for code in codes})) if back else "leaderless"
+        self.seen.after = ",".join(sorted(set(codes))) if back else "leaderless"
         for partition in range(PARTITIONS):
             self.seen.wrong += client.check(partition)
-        kept = 8 if self.seen.neighbour_commit == "NONE" else 7
+        kept = 8 if self.seen.neighbour_commit == NONE else 7
         for group, expected in ((self.lost_group, 7), (self.kept_group, kept)):
-            if client.find_coordinator(group, timeout_s=20) or client.committed(group) != expected:
+            if client.find_coordinator(group, timeout_s=20) != NONE or client.committed(group) != expected:
                 self.seen.wrong.append(f"{group} has lost its offset")
 
 

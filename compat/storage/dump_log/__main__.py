@@ -1,4 +1,4 @@
-"""`python -m compat.dump_log [--damaged N] [--seed N] [--keep DIR]`: the full comparison, on directories made anew."""
+"""`python -m compat.dump_log [--damaged N] [--seed N] [--keep DIR]`: the full comparison, on new directories."""
 
 from __future__ import annotations
 
@@ -9,23 +9,40 @@ import tempfile
 import time
 from pathlib import Path
 
-from compat.clients.java.tools import Tools
-from compat.harness.targets import KafkaTarget, KlammTarget
+from compat.clients.java.tools import Cli, Tools
+from compat.harness.connection import GROUP, alter
+from compat.storage.builder import Builder
 from compat.storage.dump_log.damaging import damaged_copy
-from compat.storage.dump_log.maker import SETTINGS, Maker
 from compat.storage.dump_log.run import Report, compare_directory
+from compat.storage.place import Place
 
 
-def make_directories(tools: Tools, place: Path, seed: int, size: int = 1, is_short: bool = False) -> dict[str, Path]:
+def make_directories(
+    tools: Tools, directory: Path, seed: int, size: int = 1, is_short: bool = False
+) -> dict[str, Path]:
     """Data directories of both brokers, killed and stopped cleanly, by name."""
-    found: dict[str, Path] = {}
-    for broker in (KafkaTarget(SETTINGS, directory=place / "kafka"), KlammTarget(directory=place / "klamm")):
+    directories = {}
+    for kind in ("kafka", "klamm"):
+        place = Place(directory / kind)
+        builder = Builder(place, seed, size, is_text=True)
+        broker = builder.make(kind, lives=1 if is_short else 2)
         try:
-            killed, stopped = Maker(broker, tools, seed, size).make(is_short)
+            _share(Cli(tools, place.bootstrap), place)
+            broker.kill()
+            directories[f"{kind}, killed"] = place.copy(f"{kind}-killed").data_dir
+            broker = place.start(kind)
+            builder.fill()
+            broker.stop()
         finally:
             broker.kill()
-        found |= {f"{broker.name}, killed": killed, f"{broker.name}, stopped": stopped}
-    return found
+        directories[f"{kind}, stopped"] = place.data_dir
+    return directories
+
+
+def _share(cli: Cli, place: Place) -> None:
+    """A share group reads and acknowledges records, so that its coordinator writes its state."""
+    alter(place.bootstrap, "sharers", {"share.auto.offset.reset": "earliest"}, GROUP)
+    cli.ok("kafka-console-share-consumer", "--topic", "small.index", "--group", "sharers", "--max-messages", 10)
 
 
 def compare_damaged(tools: Tools, directory: Path, seeds: range, report: Report) -> list[str]:
@@ -47,9 +64,7 @@ def compare_damaged(tools: Tools, directory: Path, seeds: range, report: Report)
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m compat.dump_log", description=__doc__)
     parser.add_argument("--seed", type=int, default=1, help="of the data and of the damage (default: 1)")
-    parser.add_argument(
-        "--size", type=int, default=1, help="how much data (default: 1, some 3,000 records a directory)"
-    )
+    parser.add_argument("--size", type=int, default=1, help="scales the numbers of records (default: 1)")
     parser.add_argument("--damaged", type=int, default=200, help="number of damaged copies (default: 200)")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="make the directories here and leave them")
     args = parser.parse_args()

@@ -58,6 +58,12 @@ def compare(kafka: KafkaFacts, klamm: list[Fact], is_bare: bool = False) -> Comp
         # A preallocated index that nothing was written to: Kafka's tool shows the zeros as an entry of the base
         # offset (and holds it against the log), though its own broker counts it as none.
         return Compared(1, 1, [], ["the zeros of an index without entries are shown as an entry"])
+    if (
+        kafka.facts == [{"fact": "empty"}]
+        and [fact.get("is_sane") for fact in ours] == [False]
+        and klamm[0]["size"] < 8
+    ):
+        return Compared(1, 1, [], ["an offset index that is shorter than one entry is called empty, and not checked"])
     damaged = next((i for i, fact in enumerate(ours) if fact["fact"] == "damage" or is_odd_control(fact)), None)
     differences: list[str] = []
     explained: list[str] = []

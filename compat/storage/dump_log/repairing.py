@@ -19,15 +19,14 @@ from pathlib import Path
 from typing import Any
 
 from compat.clients.java.tools import Tools
-from compat.storage.consuming import LEVELS, consume
+from compat.storage.builder import COMPACTED, TOPICS
 from compat.storage.dump_log.__main__ import make_directories
 from compat.storage.dump_log.damaging import damage
+from compat.storage.librdkafka import LEVELS, consume
 from compat.storage.place import Place
 from klamm.cli.main import main as klamm
 
 DAMAGES = 6
-_TOPICS = {"codecs": 2, "idempotent": 1, "append.time": 1, "segments": 1, "deleted": 1, "transactions": 2, "shared": 1}
-"""What is read of both brokers, with the number of partitions: not what each may compact at a time of its own."""
 _DAMAGED = (
     "*-*/*.log", "*-*/*.log", "*-*/*.index", "*-*/*.timeindex", "*-*/*.txnindex", "*-*/*.snapshot",
     "*-*/leader-epoch-checkpoint", "*-*/partition.metadata", "recovery-point-offset-checkpoint",
@@ -98,7 +97,8 @@ def lost_bytes(before: Path, after: Path) -> list[str]:
 
 def serve(place: Place, kind: str) -> dict[str, Any]:
     """Start a broker on the place and read everything; the directory must be sound behind it."""
-    partitions = [(topic, index) for topic, count in _TOPICS.items() for index in range(count)]
+    # Each broker may compact at a time of its own.
+    partitions = [(name, n) for name, (count, _) in TOPICS.items() if name not in COMPACTED for n in range(count)]
     broker = place.start(kind)
     try:
         told = {level: consume(broker.bootstrap, partitions, level) for level in LEVELS}

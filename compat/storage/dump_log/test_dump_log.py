@@ -52,7 +52,7 @@ def test_mended_directories_serve(directories: dict[str, Path], name: str) -> No
 
 def test_a_difference_is_found(tools: Tools, directories: dict[str, Path], capsys: pytest.CaptureFixture[str]) -> None:
     """The comparison can fail: every field of a batch matters to it."""
-    path = next(p for p in sorted((directories["kafka, stopped"] / "codecs-0").glob("*.log")))
+    path = next(p for p in sorted((directories["kafka, stopped"] / "plain-0").glob("*.log")))
     done = tools.run("kafka-dump-log", "--files", path)
     kafka = parse(done.out, done.err, False)[str(path)]
     klamm(["log", "dump", "--json", "--no-decoder", str(path)])

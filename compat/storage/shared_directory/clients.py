@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, Protocol
 
-from compat.harness.connection import Asking
+from compat.harness.connection import Connection
 from compat.kit.differential.run import batch
 from compat.storage.shared_directory.classic_group import ClassicGroup
 from compat.storage.shared_directory.consumer_group import ConsumerGroup
@@ -22,10 +22,6 @@ SETTINGS: Final = {
     **{f"group.{kind}.max.session.timeout.ms": "600000" for kind in ("consumer", "share", "streams")},
     **{f"group.{kind}.session.timeout.ms": "600000" for kind in ("consumer", "share", "streams")},
 }
-EXPIRES: Final = {"transaction.abort.timed.out.transaction.cleanup.interval.ms": "6000"}
-"""Ends transactions after their timeout. Not sooner: a Kafka that does so before the partitions have leaders never
-writes their markers.
-"""
 _ORDERS, _PAYMENTS = "orders", "payments"
 TOPICS: Final = {_ORDERS: 3, "empty": 2, _PAYMENTS: 1, EXPIRING: 1}
 """Partitions by name."""
@@ -34,10 +30,10 @@ TOPICS: Final = {_ORDERS: 3, "empty": 2, _PAYMENTS: 1, EXPIRING: 1}
 class Clients(Protocol):
     """Clients of one kind."""
 
-    def begin(self, asking: Asking) -> None:
+    def begin(self, connection: Connection) -> None:
         """Set up everything, with the first broker."""
 
-    def advance(self, asking: Asking) -> None:
+    def advance(self, connection: Connection) -> None:
         """Find everything as it was left, and continue."""
 
 
@@ -46,14 +42,14 @@ def all_clients() -> list[Clients]:
     return [*groups, Transactions(_PAYMENTS)]
 
 
-def begin_all(clients: Sequence[Clients], asking: Asking) -> None:
+def begin_all(clients: Sequence[Clients], connection: Connection) -> None:
     """Start the clients on a broker that leads all `TOPICS`."""
     for _ in range(4):
-        assert asking.produce(_ORDERS, batch(*[b"order"] * 5)).error == "NONE"
+        assert connection.produce(_ORDERS, batch(*[b"order"] * 5)).error == "NONE"
     for client in clients:
-        client.begin(asking)
+        client.begin(connection)
 
 
-def advance_all(clients: Sequence[Clients], asking: Asking) -> None:
+def advance_all(clients: Sequence[Clients], connection: Connection) -> None:
     for client in clients:
-        client.advance(asking)
+        client.advance(connection)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from compat.harness.connection import OF_GROUP, Asking
+from compat.harness.connection import OF_GROUP, Connection
 from klamm.kproto import errors
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
@@ -18,19 +18,19 @@ class Commits:
         self._topic = topic
         self.offset = NONE
 
-    def advance(self, asking: Asking, member: str, epoch: int) -> None:
+    def advance(self, connection: Connection, member: str, epoch: int) -> None:
         """Read the last committed offset as a member, and commit a higher one."""
-        assert committed(asking, self._group, self._topic, member, epoch) == self.offset
+        assert committed(connection, self._group, self._topic, member, epoch) == self.offset
         self.offset += 3
         row = {"partition_index": 0, "committed_offset": self.offset, "committed_metadata": ""}
-        response = asking.coordinated(
+        response = connection.coordinated(
             OF_GROUP, self._group, OffsetCommitRequest, 9, group_id=self._group, member_id=member,
             generation_id_or_member_epoch=epoch, topics=[{"name": self._topic, "partitions": [row]}],
         )  # fmt: skip
         assert response.topics[0].partitions[0].error_code == errors.NONE, response
 
 
-def committed(asking: Asking, group: str, topic: str, member: str | None = None, epoch: int = -1) -> int:
+def committed(connection: Connection, group: str, topic: str, member: str | None = None, epoch: int = -1) -> int:
     """The offset that a group has committed for partition 0 of a topic; -1 without one."""
     row = {
         "group_id": group,
@@ -38,6 +38,6 @@ def committed(asking: Asking, group: str, topic: str, member: str | None = None,
         "member_epoch": epoch,
         "topics": [{"name": topic, "partition_indexes": [0]}],
     }
-    response = asking.coordinated(OF_GROUP, group, OffsetFetchRequest, 9, groups=[row]).groups[0]
+    response = connection.coordinated(OF_GROUP, group, OffsetFetchRequest, 9, groups=[row]).groups[0]
     assert response.error_code == errors.NONE, response
     return int(response.topics[0].partitions[0].committed_offset)

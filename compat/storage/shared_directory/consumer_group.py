@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from compat.harness.connection import OF_GROUP, Asking
+from compat.harness.connection import OF_GROUP, TIMEOUT_S, Connection
+from compat.harness.waiting import wait_until
 from compat.storage.shared_directory.commits import Commits
 from klamm.kproto import errors
 from klamm.kproto.messages.consumer_group_describe import ConsumerGroupDescribeRequest
@@ -23,27 +24,27 @@ class ConsumerGroup:
         self._owned: dict[str, list[dict[str, Any]]] = {}
         self._before: dict[str, Any] = {}
 
-    def begin(self, asking: Asking) -> None:
+    def begin(self, connection: Connection) -> None:
         more = {"rebalance_timeout_ms": 60000}
-        self._beat(asking, "a", subscribed_topic_names=[self._topic, "empty"], **more)
-        self._beat(asking, "b", subscribed_topic_regex=f"{self._topic[:2]}.*", **more)
-        self._beat(asking, "c", subscribed_topic_names=[self._topic], server_assignor="range", **more)
+        self._beat(connection, "a", subscribed_topic_names=[self._topic, "empty"], **more)
+        self._beat(connection, "b", subscribed_topic_regex=f"{self._topic[:2]}.*", **more)
+        self._beat(connection, "c", subscribed_topic_names=[self._topic], server_assignor="range", **more)
 
-        def settle() -> bool | None:
+        def settle() -> bool:
             for member in self._epochs:
-                self._beat(asking, member)
-            return _described(asking)["state"] == "Stable" or None
+                self._beat(connection, member)
+            return bool(_described(connection)["state"] == "Stable")
 
-        asking.until("a stable group", settle)
-        self._before = _described(asking)
+        wait_until(settle, "a stable group", timeout_s=TIMEOUT_S)
+        self._before = _described(connection)
 
-    def advance(self, asking: Asking) -> None:
+    def advance(self, connection: Connection) -> None:
         for member in self._epochs:
-            self._beat(asking, member)
-        assert _described(asking) == self._before
-        self._commits.advance(asking, "a", self._epochs["a"])
+            self._beat(connection, member)
+        assert _described(connection) == self._before
+        self._commits.advance(connection, "a", self._epochs["a"])
 
-    def _beat(self, asking: Asking, member: str, **more: Any) -> None:
+    def _beat(self, connection: Connection, member: str, **more: Any) -> None:
         values = {
             "group_id": GROUP,
             "member_id": member,
@@ -51,7 +52,7 @@ class ConsumerGroup:
             "topic_partitions": self._owned.get(member, []),
             **more,
         }
-        response = asking.coordinated(OF_GROUP, GROUP, ConsumerGroupHeartbeatRequest, 1, **values)
+        response = connection.coordinated(OF_GROUP, GROUP, ConsumerGroupHeartbeatRequest, 1, **values)
         assert response.error_code == errors.NONE, response
         self._epochs[member] = response.member_epoch
         if response.assignment is not None:
@@ -59,9 +60,9 @@ class ConsumerGroup:
             self._owned[member] = [{"topic_id": t.topic_id, "partitions": t.partitions} for t in topics]
 
 
-def _described(asking: Asking) -> dict[str, Any]:
+def _described(connection: Connection) -> dict[str, Any]:
     values = {"group_ids": [GROUP], "include_authorized_operations": False}
-    (group,) = asking.ask(ConsumerGroupDescribeRequest, 1, **values).groups
+    (group,) = connection.ask(ConsumerGroupDescribeRequest, 1, **values).groups
     members = {
         member.member_id: (
             member.member_epoch,

@@ -15,7 +15,7 @@ import tempfile
 from pathlib import Path
 
 from compat.harness import kafka_jars
-from compat.storage.builder import GROUPS, Maker
+from compat.storage.builder import GROUPS, Builder
 from compat.storage.place import Place
 from compat.storage.reading import Reading, read_all
 
@@ -42,7 +42,7 @@ def lasting(reading: Reading) -> Reading:
 
 def record(name: str, place: Place, kind: str) -> Path:
     """Fill a directory by one life of a broker, stop it, and pack what it has left."""
-    broker = Maker(place, seed=5).make(kind, lives=1)
+    broker = Builder(place, seed=5).make(kind, lives=1)
     try:
         reading = lasting(read_all(place.bootstrap, GROUPS))
         broker.stop()

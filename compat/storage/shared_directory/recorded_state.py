@@ -13,17 +13,18 @@ import json
 import tempfile
 import urllib.request
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from compat.harness.connection import Asking
+from compat.harness.connection import Connection, alter, await_leaders, create_topic
 from compat.harness.ports import free_port
 from compat.storage.place import Place
 from compat.storage.reading import Reading
 from compat.storage.shared_directory import share_group, streams_group
 from compat.storage.shared_directory.clients import SETTINGS, TOPICS, advance_all, all_clients, begin_all
 from compat.storage.shared_directory.recorded import RECORDED, pack
+from klamm.client.configs import BROKER
 from klamm.kproto.catalog import message_class
 from klamm.kproto.json_form import to_json
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
@@ -41,11 +42,11 @@ _SCHEMAS = [
 class Broker:
     """A klamm with an authorizer and a Schema Registry."""
 
-    def __init__(self, asking: Asking, registry_port: int) -> None:
-        self.asking, self._registry_port = asking, registry_port
+    def __init__(self, connection: Connection, registry_port: int) -> None:
+        self.connection, self._registry_port = connection, registry_port
 
     def ask(self, api: str, version: int, **values: Any) -> Any:
-        response = self.asking.ask(message_class(f"{api}Request"), version, **values)
+        response = self.connection.ask(message_class(f"{api}Request"), version, **values)
         return to_json(response, version, response.__schema__.is_flexible(version))
 
     def http(self, method: str, path: str, body: Any = None) -> Any:
@@ -62,19 +63,19 @@ def running(place: Place) -> Iterator[Broker]:
     protection = {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:ANONYMOUS"}
     process = place.start("klamm", **SETTINGS, **protection)
     try:
-        with closing(Asking(place.bootstrap)) as asking:
-            yield Broker(asking, port)
+        with Connection(place.bootstrap) as connection:
+            yield Broker(connection, port)
         process.stop()
     finally:
         process.kill()
 
 
 def fill(broker: Broker) -> None:
-    asking, clients = broker.asking, all_clients()
+    connection, clients = broker.connection, all_clients()
     for name, partitions in TOPICS.items():
-        asking.create(name, partitions)
-    begin_all(clients, asking)
-    advance_all(clients, asking)
+        create_topic(connection.bootstrap, name, partitions)
+    begin_all(clients, connection)
+    advance_all(clients, connection)
     rule = {"resource_type": 2, "resource_name": "a", "principal": "User:alice", "host": "*", "operation": 3}
     rules = [{**rule, "resource_pattern_type": kind, "permission_type": kind - 1} for kind in (3, 4)]
     broker.ask("CreateAcls", 3, creations=rules)
@@ -82,7 +83,7 @@ def fill(broker: Broker) -> None:
     broker.ask("AlterClientQuotas", 1, entries=[{"entity": entity, "ops": ops}])
     user = {"name": "alice", "mechanism": 2, "iterations": 5000, "salt": b"salt", "salted_password": b"password"}
     broker.ask("AlterUserScramCredentials", 0, upsertions=[user])
-    asking.alter("", 4, message_max_bytes="2000000")
+    alter(connection.bootstrap, "", {"message.max.bytes": "2000000"}, BROKER)
     for subject, kind, text in _SCHEMAS:
         broker.http("POST", f"/subjects/{subject}/versions", {"schemaType": kind, "schema": text})
     broker.http("PUT", "/config/a", {"compatibility": "FULL"})
@@ -90,7 +91,7 @@ def fill(broker: Broker) -> None:
 
 def read(broker: Broker) -> Reading:
     """The responses about all of it."""
-    broker.asking.wait_for_all()
+    await_leaders(broker.connection.bootstrap)
     listed = broker.ask("ListGroups", 5)["groups"]
     groups = {kind: sorted(g["groupId"] for g in listed if g["groupType"] == kind) for kind in ("classic", "consumer")}
     shared = [{"group_id": name, "topics": None} for name in (share_group.GROUP, share_group.IDLE)]

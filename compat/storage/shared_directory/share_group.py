@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from compat.harness.connection import GROUP as GROUP_SETTINGS
-from compat.harness.connection import OF_GROUP, OF_SHARE, Asking
+from compat.harness.connection import OF_GROUP, OF_SHARE, TIMEOUT_S, Connection, alter, run_operation
+from compat.harness.waiting import wait_until
+from klamm.client.routing import find_topic
 from klamm.kproto import errors
 from klamm.kproto.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
 from klamm.kproto.messages.delete_groups import DeleteGroupsRequest
@@ -36,86 +38,86 @@ class ShareGroup:
         self._before: dict[str, Any] = {}
         self._lives = 0
 
-    def begin(self, asking: Asking) -> None:
-        self._topic_id, partitions = asking.topics()[self._topic]
-        asking.alter(GROUP, GROUP_SETTINGS, share_auto_offset_reset="earliest")
+    def begin(self, connection: Connection) -> None:
+        self._topic_id, partitions = run_operation(connection.bootstrap, find_topic(self._topic))
+        alter(connection.bootstrap, GROUP, {"share.auto.offset.reset": "earliest"}, GROUP_SETTINGS)
         for member in self._epochs:
-            self._beat(asking, member, subscribed_topic_names=[self._topic])
+            self._beat(connection, member, subscribed_topic_names=[self._topic])
 
-        def settle() -> bool | None:
+        def settle() -> bool:
             for member in self._epochs:
-                self._beat(asking, member)
-            members = _described(asking)["members"].values()
+                self._beat(connection, member)
+            members = _described(connection)["members"].values()
             assigned = {index for member in members for index in member[2]}
-            return (len(assigned) == partitions and len({member[0] for member in members}) == 1) or None
+            return len(assigned) == len(partitions) and len({member[0] for member in members}) == 1
 
-        asking.until("all partitions are initialized and assigned", settle)
-        self._before = _described(asking)
+        wait_until(settle, "all partitions are initialized and assigned", timeout_s=TIMEOUT_S)
+        self._before = _described(connection)
         rows = [{"partition_index": index, "start_offset": 5 * index} for index in range(2)]
-        response = asking.coordinated(
+        response = connection.coordinated(
             OF_GROUP, IDLE, AlterShareGroupOffsetsRequest, 0, group_id=IDLE,
             topics=[{"topic_name": self._topic, "partitions": rows}],
         )  # fmt: skip
         assert response.error_code == errors.NONE
-        self._leave_tombstones(asking)
+        self._leave_tombstones(connection)
 
-    def advance(self, asking: Asking) -> None:
-        asking.until("the two groups", lambda: _listed(asking) == {GROUP, IDLE} or None)
+    def advance(self, connection: Connection) -> None:
+        wait_until(lambda: _listed(connection) == {GROUP, IDLE}, "the two groups", timeout_s=TIMEOUT_S)
         for member in self._epochs:
-            self._beat(asking, member)
-        assert _described(asking) == self._before
-        assert self._starts(asking) == {0: 0, 1: 5}
+            self._beat(connection, member)
+        assert _described(connection) == self._before
+        assert self._starts(connection) == {0: 0, 1: 5}
         first = 10 * self._lives + 5
-        self._write_state(asking, first, first + 1)
-        assert self._read_state(asking) == [(10 * n + 5, 10 * n + 6) for n in range(self._lives + 1)]
-        self._consume(asking)
+        self._write_state(connection, first, first + 1)
+        assert self._read_state(connection) == [(10 * n + 5, 10 * n + 6) for n in range(self._lives + 1)]
+        self._consume(connection)
         self._lives += 1
 
-    def _beat(self, asking: Asking, member: str, **more: Any) -> None:
+    def _beat(self, connection: Connection, member: str, **more: Any) -> None:
         values = {"group_id": GROUP, "member_id": member, "member_epoch": self._epochs[member], **more}
-        response = asking.coordinated(OF_GROUP, GROUP, ShareGroupHeartbeatRequest, 1, **values)
+        response = connection.coordinated(OF_GROUP, GROUP, ShareGroupHeartbeatRequest, 1, **values)
         assert response.error_code == errors.NONE, response
         self._epochs[member] = response.member_epoch
 
-    def _leave_tombstones(self, asking: Asking) -> None:
+    def _leave_tombstones(self, connection: Connection) -> None:
         """A group that is deleted at once."""
         values = {"group_id": DELETED, "member_id": _MEMBERS["a"], "subscribed_topic_names": [self._topic]}
         for epoch in (0, -1):
-            response = asking.coordinated(
+            response = connection.coordinated(
                 OF_GROUP, DELETED, ShareGroupHeartbeatRequest, 1, member_epoch=epoch, **values
             )
             assert response.error_code == errors.NONE
-        assert asking.ask(DeleteGroupsRequest, 2, groups_names=[DELETED]).results[0].error_code == errors.NONE
+        assert connection.ask(DeleteGroupsRequest, 2, groups_names=[DELETED]).results[0].error_code == errors.NONE
 
-    def _starts(self, asking: Asking) -> dict[int, int]:
+    def _starts(self, connection: Connection) -> dict[int, int]:
         groups = [{"group_id": IDLE, "topics": None}]
-        (group,) = asking.coordinated(OF_GROUP, IDLE, DescribeShareGroupOffsetsRequest, 0, groups=groups).groups
+        (group,) = connection.coordinated(OF_GROUP, IDLE, DescribeShareGroupOffsetsRequest, 0, groups=groups).groups
         return {row.partition_index: row.start_offset for topic in group.topics for row in topic.partitions}
 
     # -- the states of records in partition 1, for the idle group --
 
-    def _ask_for_state(self, asking: Asking, cls: Any, **values: Any) -> Any:
+    def _ask_for_state(self, connection: Connection, cls: Any, **values: Any) -> Any:
         topics = [{"topic_id": self._topic_id, "partitions": [{"partition": 1, "leader_epoch": 0, **values}]}]
         key = f"{IDLE}:{uuid_text(self._topic_id)}:1"
-        response = asking.coordinated(OF_SHARE, key, cls, 0, group_id=IDLE, topics=topics)
+        response = connection.coordinated(OF_SHARE, key, cls, 0, group_id=IDLE, topics=topics)
         row = response.results[0].partitions[0]
         assert row.error_code == errors.NONE, row.error_message
         return row
 
-    def _write_state(self, asking: Asking, first: int, last: int) -> None:
+    def _write_state(self, connection: Connection, first: int, last: int) -> None:
         batch = {"first_offset": first, "last_offset": last, "delivery_state": _ACKNOWLEDGED, "delivery_count": 1}
-        epoch = self._ask_for_state(asking, ReadShareGroupStateRequest).state_epoch
+        epoch = self._ask_for_state(connection, ReadShareGroupStateRequest).state_epoch
         self._ask_for_state(
-            asking, WriteShareGroupStateRequest, state_epoch=epoch, start_offset=-1, state_batches=[batch]
+            connection, WriteShareGroupStateRequest, state_epoch=epoch, start_offset=-1, state_batches=[batch]
         )
 
-    def _read_state(self, asking: Asking) -> list[tuple[int, int]]:
-        batches = self._ask_for_state(asking, ReadShareGroupStateRequest).state_batches
+    def _read_state(self, connection: Connection) -> list[tuple[int, int]]:
+        batches = self._ask_for_state(connection, ReadShareGroupStateRequest).state_batches
         return [(batch.first_offset, batch.last_offset) for batch in batches]
 
     # -- records --
 
-    def _consume(self, asking: Asking) -> None:
+    def _consume(self, connection: Connection) -> None:
         """Get the next records of partition 0, and accept all but the last, which is released."""
         first = (_READ_AT_ONCE - 1) * self._lives
         session = {"group_id": GROUP, "member_id": _MEMBERS["a"]}
@@ -129,11 +131,13 @@ class ShareGroup:
         def acquire() -> Any:
             nonlocal epoch
             topics = [] if epoch else [{"topic_id": self._topic_id, "partitions": rows}]
-            response = asking.ask(ShareFetchRequest, 2, share_session_epoch=epoch, topics=topics, **session, **limits)
+            response = connection.ask(
+                ShareFetchRequest, 2, share_session_epoch=epoch, topics=topics, **session, **limits
+            )
             epoch += response.error_code == errors.NONE
             return [row for topic in response.responses for part in topic.partitions for row in part.acquired_records]
 
-        acquired = asking.until("records for the share group", lambda: acquire() or None)
+        acquired = wait_until(acquire, "records for the share group", timeout_s=TIMEOUT_S)
         # The record that was released in the life before comes a second time.
         got = [(n, row.delivery_count) for row in acquired for n in range(row.first_offset, row.last_offset + 1)]
         assert got == [(first, 2 if self._lives else 1), *((first + n, 1) for n in range(1, _READ_AT_ONCE))]
@@ -144,21 +148,21 @@ class ShareGroup:
         ]  # fmt: skip
         rows[0]["acknowledgement_batches"] = ended
         topics = [{"topic_id": self._topic_id, "partitions": rows}]
-        response = asking.ask(ShareAcknowledgeRequest, 2, share_session_epoch=epoch, topics=topics, **session)
+        response = connection.ask(ShareAcknowledgeRequest, 2, share_session_epoch=epoch, topics=topics, **session)
         assert response.responses[0].partitions[0].error_code == errors.NONE, response
 
 
-def _listed(asking: Asking) -> set[str]:
+def _listed(connection: Connection) -> set[str]:
     """The share groups. A broker that has just started may not lead the partitions of all yet."""
-    response = asking.coordinated(
+    response = connection.coordinated(
         OF_GROUP, GROUP, ListGroupsRequest, 5, states_filter=[], types_filter=["share"]
     )  # fmt: skip
     return {group.group_id for group in response.groups}
 
 
-def _described(asking: Asking) -> dict[str, Any]:
+def _described(connection: Connection) -> dict[str, Any]:
     values = {"group_ids": [GROUP], "include_authorized_operations": False}
-    (group,) = asking.coordinated(OF_GROUP, GROUP, ShareGroupDescribeRequest, 1, **values).groups
+    (group,) = connection.coordinated(OF_GROUP, GROUP, ShareGroupDescribeRequest, 1, **values).groups
     members = {
         member.member_id: (
             member.member_epoch,

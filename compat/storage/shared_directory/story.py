@@ -13,15 +13,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from compat.clients.java.tools import Tools
-from compat.harness.connection import Asking
-from compat.storage.builder import GROUPS, Maker
-from compat.storage.place import Place, Running
+from compat.storage.builder import COMPACTED, GROUPS, Builder
+from compat.storage.place import EXPIRES, Place, Running
 from compat.storage.reading import Reading, differences, read_all
 from compat.storage.shared_directory.validity import check
-
-COMPACTED = ("compacted", "both")
-_ENDING = {"transaction_abort_timed_out_transaction_cleanup_interval_ms": "6000"}
-"""Not sooner: a Kafka that aborts before the partitions have leaders never writes their markers."""
 
 
 class Turn(NamedTuple):
@@ -52,7 +47,7 @@ class Story:
 
     def __init__(self, directory: Path, tools: Tools, seed: int, size: int = 1) -> None:
         self.place = Place(directory)
-        self.maker = Maker(self.place, seed, size)
+        self.builder = Builder(self.place, seed, size)
         self.rows: list[Row] = []
         self._tools = tools
         self._last: Reading = {}
@@ -60,7 +55,7 @@ class Story:
     def make(self, kind: str, kill: bool, lives: int = 3) -> Row:
         """The first lives, all of one kind."""
         began = time.monotonic()
-        broker = self.maker.make(kind, lives)
+        broker = self.builder.make(kind, lives)
         return self._end(broker, Turn(kind, kill), [], began, f"{lives} lives of {kind}")
 
     def turn(self, turn: Turn, *, add: bool = True, end_open: bool = False) -> Row:
@@ -68,23 +63,18 @@ class Story:
         began = time.monotonic()
         broker = self.place.start(turn.kind)
         try:
-            found = differences(self._last, read_all(self.place.bootstrap, GROUPS))
+            differing = differences(self._last, read_all(self.place.bootstrap, GROUPS))
             if end_open:
                 broker.stop()
-                broker = self.place.start(turn.kind, **_ENDING)
-            asking = Asking(self.place.bootstrap)
-            try:
-                if end_open:
-                    self.maker.end_open(asking)
-                if add:
-                    self.maker.fill(asking)
-                    self.maker.delete(asking)
-            finally:
-                asking.close()
+                broker = self.place.start(turn.kind, **EXPIRES)
+                self.builder.end_open()
+            if add:
+                self.builder.fill()
+                self.builder.delete()
         except BaseException:
             broker.kill()
             raise
-        return self._end(broker, turn, found, began, turn.kind)
+        return self._end(broker, turn, differing, began, turn.kind)
 
     def copies(self, *kinds: str) -> Row:
         """Copies of the directory as it stands, with a broker on each: they tell the same of it, and so do restarts."""
@@ -98,15 +88,15 @@ class Story:
             finally:
                 broker.stop()
             copy.remove()
-        found = [f"the life before | {kinds[0]}: {line}" for line in differences(self._last, readings[0])]
+        differing = [f"the life before | {kinds[0]}: {line}" for line in differences(self._last, readings[0])]
         for kind, reading in zip(kinds[1:], readings[1:], strict=True):
             lines = differences(readings[0], reading, over_restart=False)
-            found += [f"{kinds[0]} | {kind}: {line}" for line in lines]
-        row = Row(f"copies: {', '.join(kinds)}", len(readings[0]), found, 0, 0, [], time.monotonic() - began)
+            differing += [f"{kinds[0]} | {kind}: {line}" for line in lines]
+        row = Row(f"copies: {', '.join(kinds)}", len(readings[0]), differing, 0, 0, [], time.monotonic() - began)
         self.rows.append(row)
         return row
 
-    def _end(self, broker: Running, turn: Turn, found: list[str], began: float, life: str) -> Row:
+    def _end(self, broker: Running, turn: Turn, differing: list[str], began: float, life: str) -> Row:
         try:
             facts, self._last = len(self._last), read_all(self.place.bootstrap, GROUPS)
         except BaseException:
@@ -119,7 +109,7 @@ class Story:
         verdict = check(self._tools, self.place.data_dir, COMPACTED)
         life = f"{life}, {'killed' if turn.kill else 'stopped'}"
         took_s = time.monotonic() - began
-        row = Row(life, facts, found, verdict.files, verdict.batches, verdict.faults, took_s)
+        row = Row(life, facts, differing, verdict.files, verdict.batches, verdict.faults, took_s)
         self.rows.append(row)
         return row
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from compat.harness.connection import OF_GROUP, Asking
+from compat.harness.connection import OF_GROUP, TIMEOUT_S, Connection
+from compat.harness.waiting import wait_until
 from compat.kit.differential.cases.streams_groups import KINDS, NO_TASKS, internal, part, topology
 from compat.storage.shared_directory.commits import Commits
 from klamm.kproto import errors
@@ -26,7 +27,7 @@ class StreamsGroup:
         self._owned: dict[str, dict[str, Any]] = {}
         self._before: Any = None
 
-    def begin(self, asking: Asking) -> None:
+    def begin(self, connection: Connection) -> None:
         between = internal("between", 3, retention_ms="-1", cleanup_policy="delete")
         store = internal("store", cleanup_policy="compact")
         application = topology(
@@ -35,25 +36,25 @@ class StreamsGroup:
         )
         more = {"rebalance_timeout_ms": 60000, "topology": application}
         endpoint, tags = {"host": "h", "port": 1}, [{"key": "zone", "value": "z"}]
-        self._beat(asking, "a", process_id="p", user_endpoint=endpoint, **more)
-        self._beat(asking, "b", process_id="q", client_tags=tags, rack_id="r", **more)
-        self._beat(asking, "c", process_id="q", instance_id="static", **more)
+        self._beat(connection, "a", process_id="p", user_endpoint=endpoint, **more)
+        self._beat(connection, "b", process_id="q", client_tags=tags, rack_id="r", **more)
+        self._beat(connection, "c", process_id="q", instance_id="static", **more)
 
-        def settle() -> bool | None:
+        def settle() -> bool:
             for member in self._epochs:
-                self._beat(asking, member)
-            return _described(asking).group_state == "Stable" or None
+                self._beat(connection, member)
+            return bool(_described(connection).group_state == "Stable")
 
-        asking.until("a stable group", settle)
-        self._before = _described(asking)
+        wait_until(settle, "a stable group", timeout_s=TIMEOUT_S)
+        self._before = _described(connection)
 
-    def advance(self, asking: Asking) -> None:
+    def advance(self, connection: Connection) -> None:
         for member in self._epochs:
-            self._beat(asking, member)
-        assert _described(asking) == self._before
-        self._commits.advance(asking, "a", self._epochs["a"])
+            self._beat(connection, member)
+        assert _described(connection) == self._before
+        self._commits.advance(connection, "a", self._epochs["a"])
 
-    def _beat(self, asking: Asking, member: str, **more: Any) -> None:
+    def _beat(self, connection: Connection, member: str, **more: Any) -> None:
         values = {
             "group_id": GROUP,
             "member_id": member,
@@ -62,7 +63,7 @@ class StreamsGroup:
             **self._owned.get(member, NO_TASKS),
             **more,
         }
-        response = asking.coordinated(OF_GROUP, GROUP, StreamsGroupHeartbeatRequest, 1, **values)
+        response = connection.coordinated(OF_GROUP, GROUP, StreamsGroupHeartbeatRequest, 1, **values)
         assert response.error_code == errors.NONE, response
         self._epochs[member] = response.member_epoch
         if response.active_tasks is not None:
@@ -75,13 +76,13 @@ class StreamsGroup:
             }
 
 
-def _described(asking: Asking) -> Any:
+def _described(connection: Connection) -> Any:
     """The group, with its members and lists in a fixed order.
 
     After a restart Kafka shows partition counts of internal topics only when the group has changed.
     """
     values = {"group_ids": [GROUP], "include_authorized_operations": False}
-    (group,) = asking.ask(StreamsGroupDescribeRequest, 1, **values).groups
+    (group,) = connection.ask(StreamsGroupDescribeRequest, 1, **values).groups
     group.members.sort(key=lambda member: member.member_id)
     for subtopology in group.topology.subtopologies:
         for topic in (*subtopology.repartition_source_topics, *subtopology.state_changelog_topics):

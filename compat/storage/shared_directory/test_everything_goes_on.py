@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from compat.harness.connection import Asking
-from compat.storage.place import Place
+from compat.harness.connection import Connection, create_topic
+from compat.storage.place import EXPIRES, Place
 from compat.storage.reading import Reading, differences, read_all
-from compat.storage.shared_directory.clients import EXPIRES, SETTINGS, TOPICS, advance_all, all_clients, begin_all
+from compat.storage.shared_directory.clients import SETTINGS, TOPICS, advance_all, all_clients, begin_all
 from compat.storage.shared_directory.transactions import EXPIRING
 
 pytestmark = [pytest.mark.needs("java", "mvn"), pytest.mark.timeout(600)]
@@ -25,19 +25,19 @@ def test_everything_goes_on(kinds: tuple[str, ...], kill: bool, tmp_path: Path) 
     last: Reading = {}
     for life, kind in enumerate(kinds):
         broker = place.start(kind, **SETTINGS, **(EXPIRES if life else {}))
-        asking = Asking(place.bootstrap)
+        connection = Connection(place.bootstrap)
         try:
             if life == 0:
                 for name, partitions in TOPICS.items():
-                    asking.create(name, partitions)
-                begin_all(clients, asking)
+                    create_topic(place.bootstrap, name, partitions)
+                begin_all(clients, connection)
             else:
                 found = differences(last, read_all(place.bootstrap, ()))
                 assert [line for line in found if not line.startswith(EXPIRING)] == []
-            advance_all(clients, asking)
+            advance_all(clients, connection)
             last = read_all(place.bootstrap, ())
         finally:
-            asking.close()
+            connection.close()
             if kill:
                 broker.kill()
             else:

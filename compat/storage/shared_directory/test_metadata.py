@@ -8,12 +8,12 @@ from __future__ import annotations
 import asyncio
 import re
 import subprocess
-import time
 from pathlib import Path
 
 import pytest
 
 from compat.harness import kafka_jars
+from compat.harness.connection import await_leaders, create_topic
 from compat.harness.targets import KafkaTarget
 from klamm.client.channel import Channels
 from klamm.kproto import errors
@@ -54,19 +54,12 @@ class KafkaOnOurs(KafkaTarget):
 
     def topics(self) -> set[str]:
         """The topics, once the running node leads all their partitions."""
-        admin = pytest.importorskip("confluent_kafka.admin").AdminClient({"bootstrap.servers": self.bootstrap})
-        deadline = time.monotonic() + 30
-        while True:
-            found = admin.list_topics(timeout=10).topics
-            if all(p.leader == 1 and list(p.isrs) == [1] for t in found.values() for p in t.partitions.values()):
-                return set(found)
-            assert time.monotonic() < deadline, "partitions without a leader"
-            time.sleep(0.1)
+        topics = await_leaders(self.bootstrap)
+        assert all((row.leader_id, row.isr) == (1, [1]) for topic in topics.values() for row in topic.partitions)
+        return set(topics)
 
     def create(self, name: str) -> None:
-        admin_module = pytest.importorskip("confluent_kafka.admin")
-        admin = admin_module.AdminClient({"bootstrap.servers": self.bootstrap})
-        admin.create_topics([admin_module.NewTopic(name, 2, 1)])[name].result(30)
+        create_topic(self.bootstrap, name, 2)
 
 
 async def live(kafka: KafkaOnOurs, create: str, *, kill: bool = False) -> MetadataImage:

@@ -6,9 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from compat.harness.connection import Asking
 from compat.harness.waiting import wait_until
-from compat.storage.builder import GROUPS, Maker
+from compat.storage.builder import GROUPS, Builder
 from compat.storage.place import Place
 from compat.storage.reading import differences, read_all
 from compat.storage.shared_directory.recorded import RECORDED, lasting, unpack
@@ -23,11 +22,7 @@ def test_recorded_directory(name: str, tmp_path: Path) -> None:
     broker = place.start("klamm")
     try:
         assert differences(recorded, lasting(read_all(place.bootstrap, GROUPS))) == []
-        asking = Asking(place.bootstrap)
-        try:
-            Maker(place, seed=6).fill(asking)
-        finally:
-            asking.close()
+        Builder(place, seed=6).fill()
         grown = read_all(place.bootstrap, GROUPS)
         assert len(grown) > len(recorded)
         broker.restart(kill=True)

@@ -9,12 +9,15 @@ from typing import Any
 
 import pytest
 
-from compat.harness.connection import EARLIEST, LATEST, Asking
+from compat.harness.connection import COMMITTED, TIMEOUT_S, Connection, alter, create_topic, run_operation
+from compat.harness.waiting import wait_until
 from compat.storage.builder import TIMESTAMP
-from compat.storage.consuming import values
+from compat.storage.librdkafka import values
 from compat.storage.place import LIVELY, Place
-from compat.storage.reading import COMMITTED, Reading, differences, read_all
+from compat.storage.reading import Reading, differences, read_all
 from compat.storage.shared_directory.transactions import Producer
+from klamm.client.offsets import EARLIEST, LATEST
+from klamm.client.topics import delete_records
 from klamm.kproto import records
 
 pytestmark = [pytest.mark.needs("java", "mvn"), pytest.mark.timeout(600)]
@@ -28,9 +31,9 @@ COMMITS, ABORTS, STAYS_OPEN = "commits", "aborts", "stays open"
 class Steps:
     """Transactions of three producers in each topic. Parts of them are removed before and after their ends."""
 
-    def __init__(self, place: Place, asking: Asking) -> None:
+    def __init__(self, place: Place, connection: Connection) -> None:
         self.seen: dict[str, Any] = {}
-        self._place, self._asking = place, asking
+        self._place, self._connection = place, connection
         self._producers = {
             (topic, name): Producer(f"{topic}, {name}", topic, is_new=True)
             for topic in TOPICS
@@ -39,9 +42,9 @@ class Steps:
 
     def run(self) -> None:
         for topic in TOPICS:
-            self._asking.create(topic, 1, **SMALL)
+            create_topic(self._place.bootstrap, topic, 1, SMALL)
         for producer in self._producers.values():
-            producer.begin(self._asking)
+            producer.begin(self._connection)
         self._write(6, COMMITS, ABORTS)
         self._end(COMMITS, ABORTS)
         self._write(8, COMMITS, ABORTS, STAYS_OPEN)
@@ -59,43 +62,43 @@ class Steps:
             for number in range(rounds):
                 for name in names:
                     value = f"{name} {number} ".encode().ljust(400, b".")
-                    self._producers[topic, name].write(self._asking, value, timestamp=TIMESTAMP)
+                    self._producers[topic, name].write(self._connection, value, timestamp=TIMESTAMP)
 
     def _end(self, *names: str) -> None:
         for topic in TOPICS:
             for name in names:
-                self._producers[topic, name].end(self._asking, commit=name != ABORTS)
+                self._producers[topic, name].end(self._connection, commit=name != ABORTS)
 
     def _end_offset(self, topic: str) -> int:
-        return self._asking.offset(topic, 0, LATEST).offset
+        return self._connection.offset(topic, 0, LATEST).offset
 
     def _remove(self, step: str, offset: int) -> None:
         """Delete records of one topic, have retention remove records of the others, and look at what is left."""
-        self._asking.delete_records("deleted", 0, offset)
-        self._asking.alter("aged", retention_ms=str(RETENTION_MS))
-        self._asking.alter("sized", retention_bytes=str(RETENTION_BYTES))
+        run_operation(self._place.bootstrap, delete_records({("deleted", 0): offset}))
+        alter(self._place.bootstrap, "aged", {"retention.ms": str(RETENTION_MS)})
+        alter(self._place.bootstrap, "sized", {"retention.bytes": str(RETENTION_BYTES)})
         for topic in TOPICS:
-            self._asking.until(f"retention of {topic}", partial(self._settled, topic))
+            wait_until(partial(self._settled, topic), f"retention of {topic}", timeout_s=TIMEOUT_S)
         # Segments must not end earlier because retention removes the active one.
-        self._asking.alter("aged", retention_ms="-1")
-        self._asking.alter("sized", retention_bytes="-1")
+        alter(self._place.bootstrap, "aged", {"retention.ms": "-1"})
+        alter(self._place.bootstrap, "sized", {"retention.bytes": "-1"})
         for topic in TOPICS:
             self.seen[f"{step}: {topic}"] = (
-                self._asking.offset(topic, 0, EARLIEST).offset,
-                self._asking.offset(topic, 0, LATEST, COMMITTED).offset,
+                self._connection.offset(topic, 0, EARLIEST).offset,
+                self._connection.offset(topic, 0, LATEST, COMMITTED).offset,
                 self._end_offset(topic),
-                values(self._asking.bootstrap, topic, "read_committed"),
+                values(self._connection.bootstrap, topic, "read_committed"),
             )
 
-    def _settled(self, topic: str) -> bool | None:
+    def _settled(self, topic: str) -> bool:
         """True if retention may remove nothing more, by the files of the partition."""
         try:
-            return self._may_stay(topic) or None
+            return self._may_stay(topic)
         except FileNotFoundError:
-            return None  # it is removing one
+            return False  # it is removing one
 
     def _may_stay(self, topic: str) -> bool:
-        start = self._asking.offset(topic, 0, EARLIEST).offset
+        start = self._connection.offset(topic, 0, EARLIEST).offset
         paths = sorted((self._place.data_dir / f"{topic}-0").glob("*.log"))
         if topic == "deleted":
             return len(paths) == 1 or start < int(paths[1].stem)
@@ -113,14 +116,14 @@ def test_both_leave_the_same(tmp_path: Path) -> None:
     places = {kind: Place(tmp_path / kind) for kind in ("klamm", "kafka")}
     for kind, place in places.items():
         broker = place.start(kind, **LIVELY)
-        asking = Asking(place.bootstrap)
+        connection = Connection(place.bootstrap)
         try:
-            steps = Steps(place, asking)
+            steps = Steps(place, connection)
             steps.run()
             seen[kind], left[kind] = steps.seen, read_all(place.bootstrap, ())
             broker.stop()
         finally:
-            asking.close()
+            connection.close()
             broker.kill()
     assert seen["klamm"] == seen["kafka"]
     assert all(start > 0 for start, *_ in seen["klamm"].values())

@@ -5,9 +5,10 @@ from __future__ import annotations
 import time
 from typing import Any, Final
 
-from compat.harness.connection import OF_GROUP, OF_TRANSACTION, Asking, Produced
+from compat.harness.connection import OF_GROUP, OF_TRANSACTION, TIMEOUT_S, Connection, Produced
+from compat.harness.waiting import wait_until
 from compat.kit.differential.run import batch
-from compat.storage.consuming import values
+from compat.storage.librdkafka import values
 from compat.storage.shared_directory.commits import committed
 from klamm.kproto import errors
 from klamm.kproto.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
@@ -35,19 +36,19 @@ class Producer:
         self._id, self._epoch = -1, -1
         self._sequence = 0
 
-    def begin(self, asking: Asking) -> None:
+    def begin(self, connection: Connection) -> None:
         response = self._ask(
-            asking, InitProducerIdRequest, 4, transactional_id=self.name, transaction_timeout_ms=self._timeout_ms
+            connection, InitProducerIdRequest, 4, transactional_id=self.name, transaction_timeout_ms=self._timeout_ms
         )
         assert response.error_code == errors.NONE
         self._id, self._epoch = response.producer_id, response.producer_epoch
 
-    def write(self, asking: Asking, *values: bytes, timestamp: int | None = None) -> None:
+    def write(self, connection: Connection, *values: bytes, timestamp: int | None = None) -> None:
         """Append a batch to partition 0, in the open transaction or a new one. `timestamp`: None for the present."""
         if not self._is_new:
             topics = [{"name": self._topic, "partitions": [0]}]
             response = self._ask(
-                asking, AddPartitionsToTxnRequest, 3, v3_and_below_topics=topics,
+                connection, AddPartitionsToTxnRequest, 3, v3_and_below_topics=topics,
                 **{f"v3_and_below_{name}": value for name, value in self._identity.items()},
             )  # fmt: skip
             assert response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code == errors.NONE
@@ -55,42 +56,47 @@ class Producer:
             *values, timestamp=timestamp or int(time.time() * 1000), producer_id=self._id, producer_epoch=self._epoch,
             base_sequence=self._sequence, transactional=True,
         )  # fmt: skip
-        produced = asking.until(
-            "a batch in a transaction",
-            lambda: _taken(asking.produce(self._topic, data, version=12 if self._is_new else 11,
+        produced = wait_until(
+            lambda: _taken(connection.produce(self._topic, data, version=12 if self._is_new else 11,
                                           transactional_id=self.name)),
+            "a batch in a transaction",
+            timeout_s=TIMEOUT_S,
         )  # fmt: skip
         assert produced.error == "NONE", produced
         self._sequence += len(values)
 
-    def commit_offset(self, asking: Asking, offset: int) -> None:
+    def commit_offset(self, connection: Connection, offset: int) -> None:
         """Add an offset of the group to the transaction."""
         if not self._is_new:
-            joined = self._ask(asking, AddOffsetsToTxnRequest, 3, group_id=self.group, **self._identity)
+            joined = self._ask(connection, AddOffsetsToTxnRequest, 3, group_id=self.group, **self._identity)
             assert joined.error_code == errors.NONE
         row = {"partition_index": 0, "committed_offset": offset, "committed_metadata": ""}
-        response = asking.coordinated(
+        response = connection.coordinated(
             OF_GROUP, self.group, TxnOffsetCommitRequest, 5 if self._is_new else 3, group_id=self.group,
             topics=[{"name": self._topic, "partitions": [row]}], **self._identity,
         )  # fmt: skip
         assert response.topics[0].partitions[0].error_code == errors.NONE, response
 
-    def end(self, asking: Asking, commit: bool) -> int:
+    def end(self, connection: Connection, commit: bool) -> int:
         """End the transaction and wait for its markers. Returns the error."""
         version = 5 if self._is_new else 4
-        response = self._ask(asking, EndTxnRequest, version, committed=commit, **self._identity)
+        response = self._ask(connection, EndTxnRequest, version, committed=commit, **self._identity)
         if response.error_code == errors.NONE:
             if self._is_new:
                 self._id, self._epoch, self._sequence = response.producer_id, response.producer_epoch, 0
-            self.wait_for(asking, "CompleteCommit" if commit else "CompleteAbort")
+            self.wait_for(connection, "CompleteCommit" if commit else "CompleteAbort")
         return int(response.error_code)
 
-    def wait_for(self, asking: Asking, state: str) -> None:
-        asking.until(f"{self.name} is not {state}", lambda: self.described(asking).transaction_state == state or None)
+    def wait_for(self, connection: Connection, state: str) -> None:
+        wait_until(
+            lambda: self.described(connection).transaction_state == state,
+            f"{self.name} is not {state}",
+            timeout_s=TIMEOUT_S,
+        )
 
-    def described(self, asking: Asking) -> Any:
+    def described(self, connection: Connection) -> Any:
         """The transaction, with its topics in a fixed order."""
-        response = self._ask(asking, DescribeTransactionsRequest, 0, transactional_ids=[self.name])
+        response = self._ask(connection, DescribeTransactionsRequest, 0, transactional_ids=[self.name])
         (state,) = response.transaction_states
         state.topics.sort(key=lambda topic: topic.topic)
         return state
@@ -99,8 +105,8 @@ class Producer:
     def _identity(self) -> dict[str, Any]:
         return {"transactional_id": self.name, "producer_id": self._id, "producer_epoch": self._epoch}
 
-    def _ask(self, asking: Asking, cls: Any, version: int, **values: Any) -> Any:
-        return asking.coordinated(OF_TRANSACTION, self.name, cls, version, **values)
+    def _ask(self, connection: Connection, cls: Any, version: int, **values: Any) -> Any:
+        return connection.coordinated(OF_TRANSACTION, self.name, cls, version, **values)
 
 
 class Transactions:
@@ -119,42 +125,42 @@ class Transactions:
         self._before: list[Any] = []
         self._lives = 0
 
-    def begin(self, asking: Asking) -> None:
+    def begin(self, connection: Connection) -> None:
         for producer, _ in self._producers:
-            producer.begin(asking)
-        self._expiring.begin(asking)
-        self._expiring.write(asking, b"lost")
+            producer.begin(connection)
+        self._expiring.begin(connection)
+        self._expiring.write(connection, b"lost")
 
-    def advance(self, asking: Asking) -> None:
+    def advance(self, connection: Connection) -> None:
         """End the transactions that the last broker has left open, and begin others."""
         if self._lives:
-            self._end_all(asking)
+            self._end_all(connection)
         self._lives += 1
         for producer, commit in self._producers:
-            self._write(asking, producer, commit)
-        self._before = [producer.described(asking) for producer, _ in self._producers]
+            self._write(connection, producer, commit)
+        self._before = [producer.described(connection) for producer, _ in self._producers]
 
-    def _end_all(self, asking: Asking) -> None:
-        assert [producer.described(asking) for producer, _ in self._producers] == self._before
+    def _end_all(self, connection: Connection) -> None:
+        assert [producer.described(connection) for producer, _ in self._producers] == self._before
         for producer, commit in self._producers:
-            before = committed(asking, producer.group, self._topic)
-            self._write(asking, producer, commit)
-            assert producer.end(asking, commit) == errors.NONE
-            after = committed(asking, producer.group, self._topic)
+            before = committed(connection, producer.group, self._topic)
+            self._write(connection, producer, commit)
+            assert producer.end(connection, commit) == errors.NONE
+            after = committed(connection, producer.group, self._topic)
             assert after == (len(self._written) if commit else before)
         expected = [value for value, is_committed in self._written if is_committed]
-        assert values(asking.bootstrap, self._topic, "read_committed") == expected
-        assert values(asking.bootstrap, self._topic, "read_uncommitted") == [value for value, _ in self._written]
-        self._expiring.wait_for(asking, "CompleteAbort")
-        assert values(asking.bootstrap, EXPIRING, "read_committed") == []
-        assert self._expiring.end(asking, commit=True) == errors.INVALID_TXN_STATE
+        assert values(connection.bootstrap, self._topic, "read_committed") == expected
+        assert values(connection.bootstrap, self._topic, "read_uncommitted") == [value for value, _ in self._written]
+        self._expiring.wait_for(connection, "CompleteAbort")
+        assert values(connection.bootstrap, EXPIRING, "read_committed") == []
+        assert self._expiring.end(connection, commit=True) == errors.INVALID_TXN_STATE
 
-    def _write(self, asking: Asking, producer: Producer, commit: bool) -> None:
+    def _write(self, connection: Connection, producer: Producer, commit: bool) -> None:
         for _ in range(2):
             value = b"%s, record %d" % (producer.name.encode(), len(self._written))
-            producer.write(asking, value)
+            producer.write(connection, value)
             self._written.append((value, commit))
-        producer.commit_offset(asking, len(self._written))
+        producer.commit_offset(connection, len(self._written))
 
 
 def _taken(produced: Produced) -> Produced | None:
