@@ -1,4 +1,4 @@
-"""Clusters of klamm behave as those of Kafka do, and the nodes of both can be mixed.
+"""These suites check that clusters of klamm behave as those of Kafka do, and that their nodes can be mixed.
 
 Begin with `cluster_tools/`.
 """

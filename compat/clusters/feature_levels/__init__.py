@@ -1,1 +1,4 @@
-"""Clusters that were formatted at older releases: klamm beside real Kafka, and the records of each at each level."""
+"""Clusters at the feature levels of older releases write the same records as Kafka, and accept its nodes.
+
+Begin with `test_releases.py` for the records and `test_joining.py` for the nodes.
+"""

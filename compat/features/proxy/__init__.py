@@ -1,1 +1,4 @@
-"""Sessions of real clients, recorded by `klamm proxy` on real Kafka and replayed on both (README.md)."""
+"""Sessions of real clients, which `klamm proxy` has recorded with real Kafka, are replayed on both brokers.
+
+Begin with `test_sessions.py`; `record.py` records them again.
+"""

@@ -1,1 +1,4 @@
-"""What a real controller decides: requests to it, its answers, and the records that it appends to the metadata log."""
+"""This program records what a real controller decides: its responses, and the records in its metadata log.
+
+Begin with `recorder.py`; `stories.py` has the requests.
+"""

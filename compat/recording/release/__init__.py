@@ -1,1 +1,4 @@
-"""Follows a new release of Kafka: records its corpus, shows what changed, and writes the facts into klamm."""
+"""This program follows a new release of Kafka: it records the facts, shows what changed, and writes them into klamm.
+
+Begin with `__main__.py`, which has the steps.
+"""

@@ -1,5 +1,5 @@
-"""One directory that real Kafka wrote, compacted by real Kafka and by klamm on copies: what is left must be equal.
+"""Real Kafka and klamm each compact a copy of one directory, and must leave the same files.
 
-`making.py` has Kafka write the input, `cleaning.py` has both clean it, `reading.py` reads and compares what they left.
-Two rounds: the second one goes on with what Kafka left of the first, after the delete horizons have passed.
+Begin with `rounds.py`. `making.py` writes the input, `cleaning.py` has both sides clean it, and `reading.py` compares
+what they left.
 """

@@ -1,1 +1,4 @@
-"""Disks that fill up, become read-only, err or vanish under a broker: klamm and real Kafka through the same trouble."""
+"""A disk fills up, becomes read-only, fails or vanishes, and clients must see the same with klamm as with Kafka.
+
+Begin with `scenarios.py`.
+"""

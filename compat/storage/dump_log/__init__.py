@@ -1,1 +1,4 @@
-"""kafka-dump-log and `klamm log dump` on the same files: do they tell the same facts?"""
+"""kafka-dump-log and `klamm log dump` read the same files, and must report the same facts.
+
+Begin with `run.py`. `repairing.py` tests `klamm log repair` on the same directories.
+"""

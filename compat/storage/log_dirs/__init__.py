@@ -1,1 +1,1 @@
-"""Replicas that move between the log directories of brokers, by Kafka's own tools."""
+"""Kafka's own tools move replicas between the log directories of brokers, in `test_log_dirs.py`."""

@@ -1,1 +1,4 @@
-"""What Kafka's own tools read in `__cluster_metadata` and its snapshots when klamm has written them."""
+"""Kafka's own tools read the metadata log and the snapshots that klamm has written.
+
+Begin with `test_metadata_files.py`.
+"""

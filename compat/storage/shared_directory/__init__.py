@@ -1,4 +1,5 @@
-"""One data directory and two brokers: klamm and real Kafka start on what the other has written.
+"""klamm and real Kafka take turns on one data directory, and each continues with what the other has written.
 
-`python -m compat.shared_directory` tells the whole story and prints a table; the tests tell it shorter.
+Begin with `story.py`. `clients.py` has the clients that live longer than a broker, and `recorded.py` the directories of
+earlier releases.
 """
