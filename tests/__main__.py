@@ -1,4 +1,4 @@
-"""`python -m tests [OPTIONS OF PYTEST]` runs all test files in a few processes of pytest, side by side.
+"""`python -m tests [OPTIONS OF PYTEST]` runs the tests without the mark `slow`, in a few processes side by side.
 
 pytest-xdist needs a minute of CPU time more: each of its workers collects all tests, and reports each to a controller.
 """
@@ -15,7 +15,7 @@ NO_TESTS = 5
 
 
 def run(files):
-    command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *sys.argv[1:], *files]
+    command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-m", "not slow", *sys.argv[1:], *files]
     done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
     print(done.stdout, flush=True)
     return done.returncode

@@ -20,6 +20,7 @@ settings.load_profile("klamm")
 
 def pytest_collection_finish() -> None:
     gc.freeze()  # or each collection of garbage walks through all tests and their parameters
+    gc.set_threshold(50_000, 4, 500)  # as in `klamm start`
 
 
 @pytest.fixture

@@ -6,6 +6,7 @@ import ast
 import re
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -45,9 +46,9 @@ def name_of(path: Path) -> str:
     return path.relative_to(ROOT / "klamm").as_posix()
 
 
-def code_of(path: Path) -> str:
+def code_of(text: str) -> str:
     """The source without comments and docstrings."""
-    tree = ast.parse(path.read_text(encoding="utf-8"))
+    tree = ast.parse(text)
     for node in ast.walk(tree):
         if isinstance(node, ast.Module | ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef) and node.body:
             first = node.body[0]
@@ -56,30 +57,43 @@ def code_of(path: Path) -> str:
     return ast.unparse(tree)
 
 
-@pytest.mark.parametrize("path", SOURCES, ids=name_of)
-def test_source(path: Path) -> None:
-    text = path.read_text(encoding="utf-8")
-    name = name_of(path)
-    assert path.stem not in BANNED_NAMES, "the name says nothing"
-    tree = ast.parse(text)
-    assert ast.get_docstring(tree), "the module has no docstring"
-    for node in ast.walk(tree):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+@pytest.fixture(scope="module")
+def sources() -> dict[str, str]:
+    return {name_of(path): path.read_text(encoding="utf-8") for path in SOURCES}
+
+
+def functions(node: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
+    """The outermost ones. This is much quicker than `ast.walk`, as it enters no expression."""
+    for child in ast.iter_child_nodes(node):
+        if isinstance(child, ast.FunctionDef | ast.AsyncFunctionDef):
+            yield child
+        elif not isinstance(child, ast.expr):
+            yield from functions(child)
+
+
+def test_names_and_sizes(sources: dict[str, str]) -> None:
+    for name, text in sources.items():
+        assert Path(name).stem not in BANNED_NAMES, f"{name}: the name says nothing"
+        tree = ast.parse(text)
+        assert ast.get_docstring(tree), f"{name} has no docstring"
+        for node in functions(tree):
             lines = (node.end_lineno or node.lineno) - node.lineno + 1
-            assert lines <= FUNCTION_LINES_MAX, f"{node.name} has {lines} lines"
-    code = code_of(path)
-    if not name.startswith(OUTSIDE_ALLOWED):
-        found = OUTSIDE_WORLD.search(code)
-        assert found is None, f"{found and found[0]}: the outside world comes in through klamm.runtime"
-    if not name.startswith(FILES_ALLOWED):
-        found = FILES.search(code)
-        assert found is None, f"{found and found[0]}: files are opened in log/disk/disk.py"
-    if not name.startswith(SYSTEM_ALLOWED):
-        assert SYSTEM_CALLS.findall(code) == [], "such calls belong in klamm/system/"
-    if not name.startswith(OWN_WORK_ALLOWED):
-        assert OWN_WORK.findall(code) == [], "threads and steps come from the node's Runtime"
-    assert "TODO" not in text
-    assert "FIXME" not in text
+            assert lines <= FUNCTION_LINES_MAX, f"{name}: {node.name} has {lines} lines"
+        assert "TODO" not in text and "FIXME" not in text, name
+
+
+@pytest.mark.parametrize(
+    ("calls", "allowed"),
+    [
+        pytest.param(OUTSIDE_WORLD, OUTSIDE_ALLOWED, id="clocks and randomness come from klamm.runtime"),
+        pytest.param(FILES, FILES_ALLOWED, id="files are opened in log/disk/disk.py"),
+        pytest.param(SYSTEM_CALLS, SYSTEM_ALLOWED, id="calls of some systems belong in klamm.system"),
+        pytest.param(OWN_WORK, OWN_WORK_ALLOWED, id="threads and steps come from the Runtime"),
+    ],
+)
+def test_access(sources: dict[str, str], calls: re.Pattern[str], allowed: tuple[str, ...]) -> None:
+    suspects = {name: text for name, text in sources.items() if not name.startswith(allowed) and calls.search(text)}
+    assert {name: call[0] for name, text in suspects.items() if (call := calls.search(code_of(text)))} == {}
 
 
 # The classes that hold the state of a partition's log.
@@ -135,6 +149,7 @@ def assignments_to_logs(tree: ast.Module, fields: set[str], names: set[str]) -> 
     return found
 
 
+@pytest.mark.slow
 def test_only_a_partition_log_assigns_its_fields() -> None:
     fields = log_fields()
     trees = {name_of(path): ast.parse(path.read_text(encoding="utf-8")) for path in SOURCES}
@@ -163,8 +178,9 @@ def test_the_rooms_are_seen_at_the_top() -> None:
         assert (ROOT / room).resolve() == (ROOT / "klamm" / room).resolve()
 
 
-@pytest.mark.parametrize("module", ["rich", "crc32c", "lz4", "zstandard", "cramjam", "argparse"])
-def test_a_broker_starts_without_what_it_may_never_need(module: str) -> None:
+def test_a_broker_starts_without_what_it_may_never_need() -> None:
     """What is slow to import comes when it is first used (figures: docs/decisions)."""
-    code = f"import sys, klamm.server.node; sys.exit({module!r} in sys.modules)"
-    assert subprocess.run([sys.executable, "-c", code], check=False, cwd=ROOT).returncode == 0
+    code = "import sys, klamm.server.node; print(*sys.modules)"
+    imported = subprocess.check_output([sys.executable, "-c", code], cwd=ROOT, text=True).split()
+    assert "klamm.server.node" in imported
+    assert {"rich", "crc32c", "lz4", "zstandard", "cramjam", "argparse"} & set(imported) == set()

@@ -65,6 +65,7 @@ def token_url(folder):
     ("kinds", "brokers"),
     [*QUICK, *(pytest.param(kinds, brokers, marks=pytest.mark.soak) for kinds in PRESETS for brokers in (1, 3))],
 )
+@pytest.mark.slow
 def test_every_port(tmp_path, kinds, brokers):
     folder, more = tmp_path / "klamm-secure", ["--brokers", str(brokers)] * (brokers > 1)
     with started(tmp_path, "--secure", kinds, "--memory", "--http", "0", *more) as (process, ready):

@@ -7,6 +7,7 @@ import json
 import linecache
 import traceback
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -31,13 +32,16 @@ VECTORS = Path(__file__).parents[1] / "data" / "vectors"
 NAMES = sorted(path.name.removesuffix(".jsonl.gz") for path in VECTORS.glob("*.jsonl.gz"))
 
 
+@cache
+def nested_vectors(name: str) -> list[tuple[int, bytes]]:
+    lines = map(json.loads, gzip.decompress((VECTORS / f"{name}.jsonl.gz").read_bytes()).splitlines())
+    return [(line["version"], bytes.fromhex(line["hex"])) for line in lines if line["kind"] == "default-nested"]
+
+
 def templates(name: str) -> Iterator[tuple[int, Message]]:
     """A message in each of its versions, with one element in each array."""
-    cls = message_class(name)
-    for text in gzip.decompress((VECTORS / f"{name}.jsonl.gz").read_bytes()).splitlines():
-        line = json.loads(text)
-        if line["kind"] == "default-nested":
-            yield line["version"], cls.decode(bytes.fromhex(line["hex"]), line["version"])
+    for version, data in nested_vectors(name):
+        yield version, message_class(name).decode(data, version)
 
 
 def structs(struct: Struct) -> Iterator[Struct]:

@@ -79,6 +79,7 @@ class Three:
 
 @pytest.mark.parametrize("lost", [*itertools.combinations(range(3), 1), *itertools.combinations(range(3), 2)], ids=str)
 @pytest.mark.parametrize(("is_clean", "levels"), [(True, None), (False, None), (True, NO_ELR)], ids=str)
+@pytest.mark.slow
 def test_one_replica_keeps_the_records(lost: tuple[int, ...], is_clean: bool, levels: Any) -> None:
     three = Three(levels, **{"min.insync.replicas": "1"})
 

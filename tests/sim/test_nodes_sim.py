@@ -91,11 +91,13 @@ def test_a_snapshot_that_forgets_something_is_caught(monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.parametrize(("seed", "layout"), KEPT["nodes"])
+@pytest.mark.slow
 def test_kept_seeds(seed: int, layout: str) -> None:
     nodes.run(seed, nodes.LAYOUTS[layout])
 
 
 @pytest.mark.parametrize("seed", KEPT["restarts"])
+@pytest.mark.slow
 def test_kept_seeds_with_restarts(seed: int) -> None:
     nodes.run(seed)
 
@@ -103,6 +105,7 @@ def test_kept_seeds_with_restarts(seed: int) -> None:
 @pytest.mark.parametrize(
     "name", [name if name in QUICK else pytest.param(name, marks=pytest.mark.soak) for name in PLANTS]
 )
+@pytest.mark.slow
 def test_every_planted_bug_is_caught(name: str) -> None:
     first, within = CAUGHT[name]
     with planted(name):
@@ -111,6 +114,7 @@ def test_every_planted_bug_is_caught(name: str) -> None:
     assert found is not None
 
 
+@pytest.mark.slow
 def test_a_seed_tells_the_same_story_twice() -> None:
     """In this process and in another: neither the hashes of strings nor the addresses of objects are part of it."""
     stories = [nodes.run(3, nodes.LAYOUTS["3"]).digest for _ in range(2)]

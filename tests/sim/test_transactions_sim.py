@@ -69,6 +69,7 @@ def test_seeds(program: str, number: int) -> None:
 
 
 @pytest.mark.parametrize(("program", "seed"), [(name, seed) for name in ("groups", "shares") for seed in KEPT[name]])
+@pytest.mark.slow
 def test_kept_seeds(program: str, seed: int) -> None:
     assert failing(program, [seed]) == ""
 
@@ -83,5 +84,6 @@ def test_every_planted_bug_is_caught(name: str) -> None:
     assert found
 
 
+@pytest.mark.slow
 def test_a_seed_tells_the_same_story_twice() -> None:
     assert transactions.run(1, groups.GroupWorld).digest == transactions.run(1, groups.GroupWorld).digest

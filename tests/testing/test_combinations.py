@@ -46,6 +46,7 @@ def test_the_quick_rows_have_all_pairs():
 @pytest.mark.parametrize(
     "on", [*PAIRS, *(pytest.param(row, marks=pytest.mark.soak) for row in MATRIX)], ids=lambda on: "-".join(sorted(on))
 )
+@pytest.mark.slow
 def test_combination(on, tmp_path):
     values = {"brokers": 3, "controllers": 1, "data_dir": tmp_path, "secure": "tls,scram,acl"}
     values["features"] = {"share.version": 0, "metadata.version": 27}

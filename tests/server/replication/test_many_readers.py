@@ -11,6 +11,8 @@ from hashlib import blake2b
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from compat.harness.waiting import wait_until
 from klamm.kproto import errors, records
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
@@ -142,6 +144,7 @@ def create(client: WireClient) -> None:
     assert answer.topics[0].error_code == 0, answer.topics[0].error_message
 
 
+@pytest.mark.slow
 def test_a_hundred_readers(tmp_path: Path) -> None:
     config = {"log.retention.check.interval.ms": "20"}
     with Cluster(config=config, data_dir=str(tmp_path / "data"), process=True) as cluster:

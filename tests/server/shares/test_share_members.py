@@ -260,9 +260,9 @@ def test_groups_continue_after_a_crash(tmp_path: Path) -> None:
         assert a.acknowledge(0, 3) == errors.NONE
         assert a.acknowledge(5, 6, RELEASE) == errors.NONE
         assert a.acknowledge(8, 8) == errors.NONE
-        topic.close()
         (node,) = cluster.nodes.values()
         node.kill()
+        topic.close()  # not earlier: the broker releases the records of a closed connection, and stores that
         node.start()
         b = topic.member(group, "b")
         # Without an acknowledgement nothing has been stored: (4, 4) and (7, 7) count as new.
