@@ -23,16 +23,15 @@ WAITING = (
 )  # fmt: skip
 """Cases that wait for timers or take long, besides those with special brokers."""
 QUICK = [name for name in all_cases() if name not in SPECIAL and not any(fnmatchcase(name, w) for w in WAITING)]
-PARTS = 2
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("part", range(PARTS))
+@pytest.mark.parametrize("part", [0, pytest.param(1, marks=pytest.mark.slow)])
 def test_responses_are_those_of_kafka(part):
     """A test is many cases, so that they share a broker and run in the same order with any number of workers."""
     failures = []
     with recording.brokers("klamm") as klamm:
-        for name in QUICK[part * len(QUICK) // PARTS : (part + 1) * len(QUICK) // PARTS]:
+        for name in QUICK[part::2]:
             ran = recording.replay(klamm, name)
             assert (ran.cut, bool(ran.left)) == ("", True), name
             card = Card()

@@ -95,6 +95,7 @@ def damaged(rng: random.Random, data: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("name", NAMES)
+@pytest.mark.slow
 def test_damaged_messages(name: str) -> None:
     cls, rng = message_class(name), random.Random(f"damage {name}")
     by_version = seeds(name)
@@ -235,6 +236,7 @@ def traced() -> Iterator[None]:
 
 @pytest.mark.parametrize("name", sampled(NAMES, every=9))
 @pytest.mark.usefixtures("traced")
+@pytest.mark.slow
 def test_memory_is_bounded_by_the_input(name: str) -> None:
     """Full arrays of the smallest elements, and lengths that exceed the data."""
     cls = message_class(name)

@@ -53,6 +53,7 @@ def static(request, filled, tmp_path):
 
 
 @pytest.mark.parametrize("static", ["node-1"], indirect=True)
+@pytest.mark.slow
 def test_the_command_opens_the_earlier_layout_of_the_class(static, tmp_path):
     with started(tmp_path, "--brokers", "3", "--data-dir", "d") as (process, ready):
         assert records(ready["bootstrap_servers"]) == 1

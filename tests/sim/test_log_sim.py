@@ -50,6 +50,7 @@ def test_seeds_that_found_something() -> None:
         run_seed(seed)
 
 
+@pytest.mark.slow
 def test_everything_happens() -> None:
     counts: Counter[str] = Counter()
     for seed in range(SEED, SEED + 60):

@@ -64,6 +64,7 @@ def failing(program: str, seeds: Iterable[int]) -> str:
 
 @pytest.mark.parametrize("program", WORLDS)
 @pytest.mark.parametrize("number", sampled(range(2), every=2))
+@pytest.mark.slow
 def test_seeds(program: str, number: int) -> None:
     assert failing(program, [int(os.environ.get("KLAMM_SIM_SEED", "1000")) + number]) == ""
 

@@ -432,6 +432,7 @@ async def test_two_requests_that_fill_the_memory_together_both_arrive() -> None:
         assert memory.used_bytes == 0
 
 
+@pytest.mark.slow
 async def test_incomplete_requests_do_not_block_others() -> None:
     memory = memory_of(1_000_000, 2_000_000)
     server = FakeServer(lambda data: [frame(b"ok")])

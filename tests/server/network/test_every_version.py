@@ -99,6 +99,7 @@ def test_it_is_answered(
 
 
 @pytest.mark.parametrize(("kind", "key"), KEYS)
+@pytest.mark.slow
 def test_cut_and_garbled_bodies(
     addresses: dict[str, str], kind: str, key: int, caplog: pytest.LogCaptureFixture
 ) -> None:

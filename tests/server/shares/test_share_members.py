@@ -271,6 +271,7 @@ def test_groups_continue_after_a_crash(tmp_path: Path) -> None:
         b.wire.close()
 
 
+@pytest.mark.slow
 def test_accepted_records_stay_accepted(tmp_path: Path) -> None:
     """A member accepts, releases or keeps what it gets, while its broker is killed several times."""
     chance, count = random.Random(1), 300
