@@ -31,14 +31,18 @@ $(VENV)/.installed: pyproject.toml $(NATIVE) | $(VENV)/bin/python
 	$(INSTALL) .
 	touch $@
 
+$(VENV)/.test-installed: pyproject.toml $(NATIVE) | $(VENV)/bin/python
+	$(INSTALL) '.[test]'
+	touch $@ $(VENV)/.installed
+
 $(STAMP): pyproject.toml $(NATIVE) | $(VENV)/bin/python
 	$(INSTALL) '.[dev]'
-	touch $@ $(VENV)/.installed
+	touch $@ $(VENV)/.installed $(VENV)/.test-installed
 
 run: $(VENV)/.installed ## a broker on 127.0.0.1:9092 with its data in ./data
 	$(BIN)/klamm start --data-dir data --port 9092
 
-test: $(STAMP) ## the tests that need only Python
+test: $(VENV)/.test-installed ## the tests that need only Python
 	$(BIN)/python -m tests
 
 check: lint types contracts test ## all checks that need only Python
@@ -89,6 +93,8 @@ soak-compat: $(STAMP)
 soak-kills: $(STAMP)
 	$(BIN)/python -m compat.kill_loop --target klamm --rounds 20
 	$(BIN)/python -m compat.transaction_kills --rounds 20
+	$(BIN)/python -m compat.cluster_kill --rounds 20
+	$(BIN)/python -m compat.rolling_restart
 
 soak-image: $(STAMP)
 	.ci/image

@@ -10,6 +10,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+LONGEST = "tests/kit/test_kafka_responses.py"
+"""It has a process of its own, or the others would wait for its share."""
 NO_TESTS = 5
 """The status of pytest if its options select none of these files' tests."""
 
@@ -23,12 +25,13 @@ def run(files):
 
 def main():
     os.chdir(Path(__file__).parents[1])
-    files = sorted(map(str, Path("tests").rglob("test_*.py")))
+    files = sorted({path.as_posix() for path in Path("tests").rglob("test_*.py")} - {LONGEST})
     count = min((os.cpu_count() or 1) + 2, 8)  # more than there are cores, as some tests wait
-    print(f"running {len(files)} files of tests in {count} processes; each reports when it is done", flush=True)
+    shares = [[LONGEST], *(files[first::count] for first in range(count))]
+    print(f"running the tests in {len(shares)} processes; each reports when it is done", flush=True)
     began = time.monotonic()
-    with ThreadPoolExecutor(count) as pool:
-        statuses = set(pool.map(run, (files[first::count] for first in range(count))))
+    with ThreadPoolExecutor(len(shares)) as pool:
+        statuses = set(pool.map(run, shares))
     has_passed = statuses - {NO_TESTS} == {0}
     print(f"{'all tests passed' if has_passed else 'FAILED: see above'} in {time.monotonic() - began:.0f} s")
     return 0 if has_passed else 1

@@ -59,6 +59,7 @@ def is_running(pid: int) -> bool:
 
 
 @pytest.mark.parametrize("more", [[], ["--brokers", "2", "--controllers", "1"]])
+@pytest.mark.slow
 def test_it_prints_one_line_and_stops_cleanly_when_its_standard_input_closes(more: list[str]) -> None:
     with started("--memory", *more) as klamm:
         klamm.process.stdin.write("data is ignored\nrestart\n")

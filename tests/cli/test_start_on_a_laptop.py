@@ -58,6 +58,7 @@ def killed_after(program: list[str], folder: Path, *arguments: str) -> Iterator[
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="imitates macOS with the means of Linux")
+@pytest.mark.slow
 def test_the_rules_of_macos(tmp_path: Path) -> None:
     import resource
 

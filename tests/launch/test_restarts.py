@@ -97,6 +97,7 @@ def test_a_copy_with_dynamic_voters_waits_for_the_original_to_stop(tmp_path):
         assert records(cluster.bootstrap_servers) == 1
 
 
+@pytest.mark.slow
 def test_nodes_that_lose_their_disks_in_turn_become_voters_again(tmp_path):
     # With snapshots, the voters are read from one of them and the rest of the log.
     config = {"metadata.log.max.record.bytes.between.snapshots": 1000, "controller.quorum.fetch.timeout.ms": 300}

@@ -93,6 +93,7 @@ def _producers(data: bytes) -> dict[str, list[int]] | str:
 
 
 @pytest.mark.parametrize("row", ROWS, ids=[row["label"] for row in ROWS])
+@pytest.mark.slow
 def test_what_kafka_makes_of_it(row: dict[str, Any]) -> None:
     assert opened(filled(row), row) == row.get("klamm", row["kafka"])
 

@@ -78,6 +78,7 @@ async def refused(disk: Any, why: str, **settings: str) -> None:
         (f"{METADATA}/{SEGMENT}", "is missing or empty"),
     ],
 )
+@pytest.mark.slow
 async def test_something_is_missing_for_one_start(path: str, why: str, is_clean: bool) -> None:
     disk = await filled(is_clean=is_clean)
     disk.rename(path, "/away")
@@ -98,6 +99,7 @@ async def test_something_is_missing_for_one_start(path: str, why: str, is_clean:
         ({"metadata.log.dir": "/metadata"}, {"metadata.log.dir": "/metadata", "log.dirs": "/new"}, "t-0, t-1: not"),
     ],
 )
+@pytest.mark.slow
 async def test_a_setting_differs_for_one_start(usual: Any, once: Any, why: str, voters: Any) -> None:
     disk = await filled(**usual, **voters)
     await refused(disk, why, **once, **voters)

@@ -30,10 +30,20 @@ TABLES: dict[Kind, list[dict[str, Any]]] = {
 ROWS = [(kind, row) for kind, rows in TABLES.items() for row in rows]
 
 
-def keys_where(wanted: Callable[[dict[str, Any]], bool] = lambda row: True) -> pytest.MarkDecorator:
-    """Run the test for each selected key."""
+def keys_where(wanted: Callable[[dict[str, Any]], bool] = lambda row: True) -> Any:
+    """Run the test for each selected key. As parameters, the thousands of keys would take seconds."""
     rows = [(kind, row) for kind, row in ROWS if wanted(row)]
-    return pytest.mark.parametrize(("kind", "row"), rows, ids=[f"{kind}:{row['name']}" for kind, row in rows])
+    assert rows
+
+    def for_all(test: Any) -> Any:
+        def run() -> None:
+            for kind, row in rows:
+                print(kind, row["name"])  # pytest shows the last one if it fails
+                test(kind, row)
+
+        return run
+
+    return for_all
 
 
 @pytest.mark.parametrize("kind", TABLES)

@@ -148,6 +148,7 @@ def plain(name: str, records: bytes | None, acks: int = -1) -> ProduceRequest:
 @pytest.mark.parametrize("version", range(9, 14))
 @given(st.lists(requests(), min_size=1, max_size=3), st.integers(0, 40))
 @example([plain(name, records) for name in NAMES for records in BATCHES], 0)
+@pytest.mark.slow
 def test_by_hand_and_handled(version: int, found: list[ProduceRequest], body_at: int) -> None:
     by_hand, handled = Served(True), Served(False)
     for request in found:

@@ -13,6 +13,7 @@ from tests.served_node import started_node
 
 
 @pytest.mark.parametrize("is_alone", [True, False], ids=["alone", "prefixed"])
+@pytest.mark.slow
 def test_clients_are_refused_and_served_as_by_kafka(credentials, is_alone):
     restricted = Restricted(credentials, free_port(), free_port(), is_alone=is_alone)
     environ = {"KAFKA_OPTS": " ".join(restricted.java_options)}
