@@ -8,9 +8,10 @@ STAMP := $(VENV)/.dev-installed
 INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --editable
 IS_NEW_ENOUGH := "import sys; sys.exit(sys.version_info < (3, 11))"
 
+TYPES := types-linux types-darwin types-win32
 SOAK := soak-tests soak-seeds soak-mutants soak-compat soak-kills soak-image
 
-.PHONY: run test check lint types contracts wheel image compat bench clean soak $(SOAK)
+.PHONY: run test check lint types contracts wheel image compat bench clean soak $(TYPES) $(SOAK)
 
 # The tests start hundreds of processes. Without stored bytecode, each compiles klamm again.
 unexport PYTHONDONTWRITEBYTECODE
@@ -51,9 +52,10 @@ lint: $(STAMP)
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 
-types: $(STAMP)
-	$(BIN)/mypy
-	for platform in darwin win32; do $(BIN)/mypy --platform $$platform --cache-dir .mypy_cache/$$platform || exit; done
+$(TYPES): types-%: $(STAMP)
+	$(BIN)/mypy --platform $* --cache-dir .mypy_cache/$*
+
+types: $(TYPES)
 	$(BIN)/mypy --config-file compat/mypy.ini
 
 contracts: $(STAMP)
