@@ -8,9 +8,9 @@ import importlib
 import io
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from types import ModuleType
-from typing import Final, NoReturn
+from typing import Any, Final, NoReturn
 
 from klamm import __version__
 from klamm.cli.kafka_tools import TOOLS, run_tool, tool_module, tool_name
@@ -68,13 +68,24 @@ def parser(only: str | None = None) -> argparse.ArgumentParser:
     commands = top.add_subparsers(dest="command", metavar="COMMAND", required=True)
     for name in [only] if only in COMMANDS else COMMANDS:
         assert name is not None
-        line = COMMANDS[name][1]
-        sub = commands.add_parser(
-            name, help=line, description=line[0].upper() + line[1:] + ".", formatter_class=argparse.RawTextHelpFormatter
-        )
+        sub = commands.add_parser(name, **_described(COMMANDS[name][1]))
         if name == only:
             command_module(name).add_arguments(sub)
     return top
+
+
+def add_subcommands(of: argparse.ArgumentParser, package: str, helps: Mapping[str, str]) -> None:
+    """Add a subcommand for each named module of a package. `args.run_subcommand` is the `run` of the chosen one."""
+    commands = of.add_subparsers(metavar="COMMAND", required=True)
+    for name, line in helps.items():
+        module, sub = importlib.import_module(f"{package}.{name}"), commands.add_parser(name, **_described(line))
+        sub.set_defaults(run_subcommand=module.run)
+        module.add_arguments(sub)
+
+
+def _described(line: str) -> dict[str, Any]:
+    sentence = f"{line[0].upper()}{line[1:]}."
+    return {"help": line, "description": sentence, "formatter_class": argparse.RawTextHelpFormatter}
 
 
 def command_module(name: str) -> ModuleType:

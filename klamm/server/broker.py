@@ -8,7 +8,7 @@ from klamm.server.network.policies import NO_POLICIES
 from klamm.server.network.request_counts import RequestCounts
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Mapping
 
     from klamm.client.channel import Channels
     from klamm.coordinators.groups.group_coordinator import GroupCoordinator
@@ -145,6 +145,10 @@ class Broker:
         self.policies = None
         self.is_lenient = False
         self.request_counts = RequestCounts()
+
+    def setting_texts(self) -> Mapping[str, str]:
+        """The unparsed settings that are in effect on this node."""
+        return self.settings.texts(self.metadata.image)
 
     def change_policies(self, **changes: Any) -> None:
         """Replace some of the policies. Without any, requests are not checked at all."""

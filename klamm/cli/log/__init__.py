@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import argparse
-import importlib
 from typing import Final
+
+from klamm.cli.main import add_subcommands
 
 _COMMANDS: Final = {
     "dump": "show the content of segments, indexes, snapshots and checkpoints, and decode internal topics",
@@ -15,13 +16,8 @@ _COMMANDS: Final = {
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.epilog = "See 'klamm log COMMAND --help' for the options, and docs/log-tools.md for examples."
-    commands = parser.add_subparsers(dest="log_command", metavar="COMMAND", required=True)
-    for name, line in _COMMANDS.items():
-        sub = commands.add_parser(
-            name, help=line, description=line[0].upper() + line[1:] + ".", formatter_class=argparse.RawTextHelpFormatter
-        )
-        importlib.import_module(f"klamm.cli.log.{name}").add_arguments(sub)
+    add_subcommands(parser, __name__, _COMMANDS)
 
 
 def run(args: argparse.Namespace) -> int:
-    return int(importlib.import_module(f"klamm.cli.log.{args.log_command}").run(args))
+    return int(args.run_subcommand(args))

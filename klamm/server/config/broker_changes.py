@@ -75,7 +75,7 @@ def _check_settings(broker: Broker, name: str, after: Mapping[str, str], named: 
     dynamic = (of_all, after) if name else (after, own)
     try:
         changed = broker.config.changed(*dynamic)
-        before = broker.settings.texts(broker.metadata.image)
+        before = broker.setting_texts()
         differing = {key for key, _ in before.items() ^ changed.static.items()}
         if differing & {LISTENERS, PROTOCOL_MAP} or any(map(security_key, differing)):
             from klamm.server.security.listener_changes import check_listener_changes

@@ -52,7 +52,7 @@ class Guard:
 
 def guard_of(broker: Broker, endpoint: Endpoint) -> Guard:
     """That of a listener which opens now, with the dynamic settings. Raises ConfigError."""
-    settings = ListenerSettings(broker.settings.texts(broker.metadata.image), endpoint.name, endpoint.security_protocol)
+    settings = ListenerSettings(broker.setting_texts(), endpoint.name, endpoint.security_protocol)
     try:
         return Guard(broker, settings)
     except ConfigError as error:

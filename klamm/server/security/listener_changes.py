@@ -36,7 +36,7 @@ _FLIGHTS_MAX: Final = 5
 
 def check_listener_changes(broker: Broker, changed: BrokerConfig) -> None:
     """`changed`: the configuration with the dynamic settings after the change. Raises ConfigError."""
-    before, after = broker.settings.texts(broker.metadata.image), changed.static
+    before, after = broker.setting_texts(), changed.static
     differing = [name for name, text in after.items() if text not in (before.get(name), broker.config.static.get(name))]
     for warning in ignored_forms(changed):
         if warning.partition(" ")[0] in differing:

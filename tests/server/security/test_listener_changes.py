@@ -40,12 +40,7 @@ class Running:
         if not code:
             static = self.node.config.static
             expected = {name: static.get(name) if text is None else text for name, text in texts.items()}
-            await eventually(
-                lambda: (
-                    {name: self.node.broker.settings.texts(self.node.broker.metadata.image).get(name) for name in texts}
-                    == expected
-                )
-            )
+            await eventually(lambda: {name: self.node.broker.setting_texts().get(name) for name in texts} == expected)
         return code, message or ""
 
     async def names(self, *clients, port=None):

@@ -143,7 +143,7 @@ class CurrentTls:
         now_ms = self._clock.monotonic_ms()
         if self._following is not None and (dynamic := self._following[0].metadata.image.configs) is not self._dynamic:
             broker = self._following[0]
-            self._dynamic, self._settings = dynamic, self.with_stores_of(broker.settings.texts(broker.metadata.image))
+            self._dynamic, self._settings = dynamic, self.with_stores_of(broker.setting_texts())
         elif now_ms - self._checked_ms < _CHECK_MS:
             return
         self._checked_ms = now_ms
