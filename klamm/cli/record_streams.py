@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto.errors import KafkaError
+from klamm.system.calls import SYSTEM
 
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
@@ -81,7 +82,7 @@ class RecordPrinter:
     def run(self, client: Client, consumer: Consumer, progress: Callable[[int], None] | None = None) -> int:
         """Print until the consumer or a limit ends, or a signal comes. Returns the exit status."""
         is_main = threading.current_thread() is threading.main_thread()
-        numbers = (signal.SIGINT, signal.SIGTERM) if is_main else ()
+        numbers = (signal.SIGINT, *SYSTEM.STOP_SIGNALS) if is_main else ()
         handlers = {number: signal.signal(number, self._interrupt) for number in numbers}
         try:
             with suppress(KeyboardInterrupt):

@@ -23,7 +23,7 @@ from klamm.launch.spec import ClusterSpec
 from klamm.server.config.properties import Property
 from klamm.system import processes
 
-COMMAND: Final = (sys.executable, "-P", "-m", "klamm.launch.child")
+ARGUMENTS: Final = ("-P", "-m", "klamm.launch.child")
 """-P: a module in the user's folder must not replace one of Python's."""
 _OUTPUT_LINES: Final = 40
 
@@ -59,8 +59,8 @@ class NodeProcess:
             self.ended = self._loop.create_future()
         self._output.clear()
         # The name is for people who look at the processes.
-        command = [*COMMAND, self.name]
-        self.process = processes.ChildProcess(command, self._on_message, self._on_line, self._on_exit)
+        arguments = [*ARGUMENTS, self.name]
+        self.process = processes.ChildProcess(arguments, self._on_message, self._on_line, self._on_exit)
         await self._request(json.dumps({"plan": self.plan._asdict(), "logs": self._logs}))
         if not self.is_ready:
             message = f"{self.name} ended with {processes.status_text(self.status)} before it was ready"
@@ -114,7 +114,7 @@ async def main() -> int:
     stopping, lines = asyncio.Event(), asyncio.Queue[bytes]()
 
     def respond(event: str, **more: Mapping[str, Any]) -> None:
-        with contextlib.suppress(BrokenPipeError, ValueError):  # the parent has ended, or the node
+        with contextlib.suppress(OSError, ValueError):  # the parent has ended, or the node
             output.write(f"\n{json.dumps({'event': event, **more})}\n")
             output.flush()
 
@@ -141,7 +141,7 @@ async def main() -> int:
         return await serve(runner, stopping, lambda: respond("serving", serving=node.serving._asdict()))
     finally:
         commands.cancel()
-        with contextlib.suppress(BrokenPipeError):
+        with contextlib.suppress(OSError):
             output.close()
 
 

@@ -35,6 +35,7 @@ from klamm.server.config.local_cluster import AUTO_JOIN, CONTROLLER_ID_FIRST
 from klamm.server.config.profiles import CONTROLLER
 from klamm.server.config.properties import Property, escape_value
 from klamm.server.formatting import format_directories, parse_initial_controllers
+from klamm.system.paths import absolute
 
 log = logging.getLogger(__name__)
 
@@ -70,7 +71,7 @@ class ClusterDirectory:
     """What a directory has now. Only `open` writes. Raises StorageError, InvalidMetaProperties, OSError."""
 
     def __init__(self, path: str) -> None:
-        self.path, self._shown = os.path.abspath(path), path
+        self.path, self._shown = absolute(path), path
         if is_in_use(path):
             raise self._in_use()
         names = os.listdir(path) if os.path.isdir(path) else []
@@ -94,7 +95,7 @@ class ClusterDirectory:
     # -- paths --
 
     def _of_node(self, node_id: int) -> str:
-        return os.path.join(self.path, f"node-{node_id}")
+        return f"{self.path}/node-{node_id}"
 
     def settings_file(self, node_id: int) -> str:
         return os.path.join(self._of_node(node_id), SETTINGS_FILE)
@@ -105,7 +106,7 @@ class ClusterDirectory:
             return self._nodes[node_id].log_directory
         if any(self._nodes[other].log_directory == self._of_node(other) for other in self._formatted):
             return self._of_node(node_id)
-        return os.path.join(self._of_node(node_id), LOG_DIRECTORY)
+        return f"{self._of_node(node_id)}/{LOG_DIRECTORY}"
 
     # -- what the next start must respect --
 

@@ -135,9 +135,7 @@ def _bound(host: str, port: int, *, is_shared: bool) -> socket.socket:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     bound = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)  # asyncio needs it to set TCP_NODELAY
     try:
-        if is_shared:  # otherwise another process can take the port before the node listens
-            SYSTEM.allow_sharing(bound)
-        SYSTEM.allow_rebinding(bound)
+        SYSTEM.prepare_binding(bound, is_shared)  # otherwise another process can take the port before the node listens
         bound.setblocking(False)
         bound.bind((host, port))
     except (OSError, TypeError) as error:  # TypeError: the name of the host cannot be encoded

@@ -1,6 +1,7 @@
 """The calls that differ between operating systems, named by purpose. `SYSTEM` has those of this one.
 
-Each implementation is a module with these functions: `posix.py` for Linux, macOS and the BSDs. Failures are OSError.
+Each implementation is a module with these functions: `posix.py` for Linux, macOS and the BSDs, and `windows.py`.
+Failures are OSError.
 """
 
 from __future__ import annotations
@@ -9,16 +10,23 @@ import sys
 from typing import IO, TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
+    import asyncio
     import mmap
     import socket
     import subprocess
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
 
 class System(Protocol):
     """What an implementation provides."""
 
     # -- files --
+
+    def native_path(self, path: str, is_tree: bool = False, /) -> str:
+        """The form of a path for Python's functions, also if it is long or has a name that the system reserves.
+
+        `is_tree`: also for all paths below it.
+        """
 
     def open_file(self, path: str, flags: int, mode: int, /) -> int:
         """Like `os.open`. The file can be renamed and removed while it is open, and children do not inherit it."""
@@ -29,14 +37,16 @@ class System(Protocol):
     def write_at(self, fd: int, data: bytes | bytearray | memoryview, position: int, /) -> int:
         """Returns how many bytes were written, which may be only a part."""
 
+    def truncate_file(self, fd: int, size: int, /) -> None: ...
+
     def extend_file(self, fd: int, size: int, /) -> None:
         """Extend a file with zeros, and reserve the space if the file system can."""
 
     def map_file(self, fd: int, size: int, /) -> mmap.mmap:
-        """A read-only mapping that stays valid after the file is closed or removed."""
+        """A read-only mapping that stays valid after the file is closed or removed. ENODEV if there is none."""
 
-    def replace_open_file(self, source: str, target: str, /) -> None:
-        """Rename a file or directory atomically, replacing a file. Both may be open."""
+    def protect_file(self, path: str, /) -> None:
+        """Make a file read-only."""
 
     def sync_file(self, fd: int, /) -> None:
         """Return when the content would survive a power cut."""
@@ -50,7 +60,7 @@ class System(Protocol):
     def unlock_file(self, fd: int, /) -> None: ...
 
     def is_locked(self, fd: int, /) -> bool:
-        """Whether another process holds that lock. Does not take it, so that no other process is refused."""
+        """Whether another process holds that lock. No other process is refused because of this call."""
 
     # -- memory, sockets and limits --
 
@@ -63,11 +73,11 @@ class System(Protocol):
     def machine_memory(self) -> int:
         """The bytes of physical memory."""
 
-    def allow_rebinding(self, unbound: socket.socket, /) -> None:
-        """Let a socket take a port that has only closing connections left, but not one that a server listens on."""
+    def prepare_binding(self, unbound: socket.socket, is_shared: bool, /) -> None:
+        """Let a socket take a port that has only closing connections left, but not one that a server listens on.
 
-    def allow_sharing(self, unbound: socket.socket, /) -> None:
-        """Let several sockets that ask for it bind one port, if the system can."""
+        Sockets with `is_shared` can have one port together.
+        """
 
     def descriptor_limit(self) -> int:
         """How many files and sockets this process may have open."""
@@ -75,10 +85,32 @@ class System(Protocol):
     def raise_descriptor_limit(self, limit: int, /) -> bool:
         """Raise that number towards `limit`, as far as the process may. False if the system refuses."""
 
-    # -- worker processes --
+    # -- processes --
 
-    def spawn_worker(self, command: Sequence[str], environment: Mapping[str, str], /) -> subprocess.Popen[bytes]:
-        """Start a child with pipes for its standard input and output. A Ctrl-C in the terminal does not reach it."""
+    STOP_SIGNALS: Sequence[int]
+    """The signals that ask a process to end, besides that of Ctrl-C."""
+
+    def on_stop(
+        self, loop: asyncio.AbstractEventLoop, stop: Callable[[], None], interrupt: Callable[[], None], /
+    ) -> None:
+        """Call `stop` when this process is asked to end or its terminal is closed, and `interrupt` for Ctrl-C."""
+
+    def on_user_signal(self, loop: asyncio.AbstractEventLoop, callback: Callable[[], object], /) -> None:
+        """Call `callback` for SIGUSR1, or what stands for it."""
+
+    def send_user_signal(self, pid: int, /) -> None:
+        """Have another process call the callback of its `on_user_signal`."""
+
+    def spawn_python(
+        self, arguments: Sequence[str], environment: Mapping[str, str], stderr: int | None = None, /
+    ) -> subprocess.Popen[bytes]:
+        """Start this Python with pipes for its standard input and output. The terminal's signals do not reach it."""
+
+    def resume(self, child: subprocess.Popen[bytes], /) -> None:
+        """Let a child continue if a signal has suspended it."""
+
+    def watch_pipe(self, loop: asyncio.AbstractEventLoop, fd: int, read: Callable[[], bool], /) -> None:
+        """Call `read` whenever a pipe has data or has ended, until it returns False."""
 
     def wait_readable(self, pipe: IO[bytes], seconds: float, /) -> bool:
         """Wait until a pipe has data or has ended. False after `seconds`."""
@@ -89,7 +121,9 @@ class System(Protocol):
 
 SYSTEM: System
 if sys.platform == "win32":
-    raise ImportError("klamm does not run on Windows yet; use WSL or the container image")
+    from klamm.system import windows
+
+    SYSTEM = windows
 else:
     from klamm.system import posix
 

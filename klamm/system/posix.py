@@ -8,12 +8,14 @@ import mmap
 import os
 import resource
 import select
+import signal
 import socket
 import struct
 import sys
 from typing import IO, TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
+    import asyncio
     import subprocess
     from collections.abc import Callable, Mapping, Sequence
 
@@ -29,6 +31,15 @@ _UNSUPPORTED: Final = frozenset({errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, 
 # Without a wrapper, as each Produce and Fetch calls them.
 read_at = os.pread
 write_at = os.pwrite
+truncate_file = os.ftruncate
+
+_HANG_UP: Final = () if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN else (signal.SIGHUP,)
+"""`nohup` has a program ignore it."""
+STOP_SIGNALS: Sequence[int] = (signal.SIGTERM, *_HANG_UP)
+
+
+def native_path(path: str, is_tree: bool = False) -> str:
+    return path
 
 
 def open_file(path: str, flags: int, mode: int) -> int:
@@ -45,8 +56,8 @@ def map_file(fd: int, size: int) -> mmap.mmap:
     return mmap.mmap(fd, size, prot=mmap.PROT_READ)
 
 
-def replace_open_file(source: str, target: str) -> None:
-    os.rename(source, target)
+def protect_file(path: str) -> None:
+    os.chmod(path, 0o400)
 
 
 def sync_file(fd: int) -> None:
@@ -131,12 +142,9 @@ def machine_memory() -> int:
     return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 
 
-def allow_rebinding(unbound: socket.socket) -> None:
+def prepare_binding(unbound: socket.socket, is_shared: bool) -> None:
     unbound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-
-
-def allow_sharing(unbound: socket.socket) -> None:
-    if hasattr(socket, "SO_REUSEPORT"):
+    if is_shared and hasattr(socket, "SO_REUSEPORT"):
         unbound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
 
 
@@ -157,10 +165,35 @@ def raise_descriptor_limit(limit: int) -> bool:
     return True
 
 
-def spawn_worker(command: Sequence[str], environment: Mapping[str, str]) -> subprocess.Popen[bytes]:
+def on_stop(loop: asyncio.AbstractEventLoop, stop: Callable[[], None], interrupt: Callable[[], None]) -> None:
+    for number in STOP_SIGNALS:
+        loop.add_signal_handler(number, stop)
+    loop.add_signal_handler(signal.SIGINT, interrupt)
+
+
+def on_user_signal(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
+    loop.add_signal_handler(signal.SIGUSR1, callback)
+
+
+def send_user_signal(pid: int) -> None:
+    os.kill(pid, signal.SIGUSR1)
+
+
+def spawn_python(
+    arguments: Sequence[str], environment: Mapping[str, str], stderr: int | None = None
+) -> subprocess.Popen[bytes]:
     from subprocess import PIPE, Popen  # most nodes never need it
 
-    return Popen(command, stdin=PIPE, stdout=PIPE, env=environment, start_new_session=True)
+    command = [sys.executable, *arguments]
+    return Popen(command, stdin=PIPE, stdout=PIPE, stderr=stderr, env=environment, start_new_session=True)
+
+
+def resume(child: subprocess.Popen[bytes]) -> None:
+    child.send_signal(signal.SIGCONT)
+
+
+def watch_pipe(loop: asyncio.AbstractEventLoop, fd: int, read: Callable[[], bool]) -> None:
+    loop.add_reader(fd, lambda: read() or loop.remove_reader(fd))
 
 
 def wait_readable(pipe: IO[bytes], seconds: float) -> bool:

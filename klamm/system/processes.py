@@ -1,7 +1,7 @@
-"""Signals, child processes and the pipe to the parent process. This is the version for POSIX.
+"""Signals, child processes and the pipe to the parent process.
 
 A pipe closes when the parent ends, also if it is killed: the system closes its descriptors. Reading such a pipe also
-notices a parent that ended before klamm began to watch, on Linux as on macOS.
+notices a parent that ended before klamm began to watch.
 """
 
 from __future__ import annotations
@@ -13,10 +13,11 @@ import os
 import signal
 import stat
 import subprocess
-import sys
 import threading
 from collections.abc import Callable, Sequence
 from typing import IO, Final, TextIO
+
+from klamm.system.calls import SYSTEM
 
 log = logging.getLogger(__name__)
 
@@ -32,26 +33,18 @@ _LINE_BYTES_MAX: Final = 1 << 24
 
 def on_stop(stop: Callable[[], None], interrupt: Callable[[], None] | None = None) -> None:
     """Call `stop` in the running event loop when the system asks this process to end, and `interrupt` for Ctrl-C."""
-    loop = asyncio.get_running_loop()
-    loop.add_signal_handler(signal.SIGTERM, stop)
-    loop.add_signal_handler(signal.SIGINT, interrupt or stop)
+    SYSTEM.on_stop(asyncio.get_running_loop(), stop, interrupt or stop)
 
 
 def interrupt_on_stop() -> None:
     """For a program without an event loop: a request to stop raises KeyboardInterrupt, as Ctrl-C does."""
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    for number in SYSTEM.STOP_SIGNALS:
+        signal.signal(number, signal.default_int_handler)
 
 
 def on_user_signal(callback: Callable[[], object]) -> None:
-    """Call `callback` in the running event loop for SIGUSR1, on systems that have it."""
-    if sys.platform != "win32":
-        asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, callback)
-
-
-def send_user_signal(pid: int) -> None:
-    """Have another process call the callback of its `on_user_signal`. Raises OSError."""
-    if sys.platform != "win32":
-        os.kill(pid, signal.SIGUSR1)
+    """Call `callback` in the running event loop for `SYSTEM.send_user_signal`."""
+    SYSTEM.on_user_signal(asyncio.get_running_loop(), callback)
 
 
 def has_parent_pipe() -> bool:
@@ -67,26 +60,25 @@ def watch_parent(
     on_line: Callable[[bytes], None], on_closed: Callable[[], None], descriptor: int = STANDARD_INPUT
 ) -> None:
     """Pass on each line of the parent's pipe, and at last its end, in the running event loop."""
-    loop = asyncio.get_running_loop()
     rest = b""
 
-    def read() -> None:
+    def read() -> bool:
         nonlocal rest
         try:
             data = os.read(descriptor, _READ_BYTES)
         except BlockingIOError:
-            return
+            return True
         except OSError:
             data = b""  # a reset socket is closed, too
         if not data:
-            loop.remove_reader(descriptor)
             log.info("the program that started klamm has ended or closed its pipe: stopping")
             on_closed()
         *lines, rest = (rest[-_LINE_BYTES_MAX:] + data).split(b"\n")
         for line in lines:
             on_line(line.strip())
+        return bool(data)
 
-    loop.add_reader(descriptor, read)
+    SYSTEM.watch_pipe(asyncio.get_running_loop(), descriptor, read)
 
 
 def take_standard_output() -> TextIO:
@@ -100,7 +92,7 @@ def take_standard_output() -> TextIO:
 
 
 class ChildProcess:
-    """A program that gets lines on its standard input, and responds on its standard output. Raises OSError.
+    """A Python program that gets lines on its standard input, and responds on its standard output. Raises OSError.
 
     `on_message` and then `on_exit` are called in the running event loop. `on_output` gets the lines of the standard
     error, on another thread. Threads read the pipes, because the subprocesses of event loops take over SIGCHLD, which
@@ -109,15 +101,14 @@ class ChildProcess:
 
     def __init__(
         self,
-        command: Sequence[str],
+        arguments: Sequence[str],
         on_message: Callable[[bytes], None],
         on_output: Callable[[bytes], None],
         on_exit: Callable[[int], None],
     ) -> None:
         self._loop, self._on_exit = asyncio.get_running_loop(), on_exit
-        pipe = subprocess.PIPE
-        # In its own session, Ctrl-C goes to the parent only, which stops its children in order.
-        self._process = subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True)
+        # Ctrl-C goes to the parent only, which stops its children in order.
+        self._process = SYSTEM.spawn_python(arguments, os.environ, subprocess.PIPE)
         self.pid = self._process.pid
         self._watcher = threading.Thread(
             target=self._watch, args=(on_message, on_output), name="klamm-child", daemon=True
@@ -129,9 +120,8 @@ class ChildProcess:
         pipe = self._process.stdin
         if pipe is None or pipe.closed:
             return
-        if sys.platform != "win32":
-            self._process.send_signal(signal.SIGCONT)
-        with contextlib.suppress(BrokenPipeError):
+        SYSTEM.resume(self._process)
+        with contextlib.suppress(OSError):  # the pipe is broken
             pipe.write(f"{line}\n".encode())
             pipe.flush()
 
@@ -156,7 +146,7 @@ class ChildProcess:
     def _finish(self) -> None:
         self._watcher.join()
         assert self._process.stdin is not None
-        with contextlib.suppress(BrokenPipeError):
+        with contextlib.suppress(OSError):
             self._process.stdin.close()
         self._on_exit(self._process.returncode)
 

@@ -1,7 +1,8 @@
 """Listening TCP sockets. Connections are accepted while file descriptors are free, and stay in the backlog otherwise.
 
 The system gives each new descriptor the lowest free number, so the number of an accepted connection shows how many are
-in use. The last ones are reserved for files: a node that cannot open a file loses a log directory.
+in use. The last ones are reserved for files: a node that cannot open a file loses a log directory. On Windows, sockets
+are no file descriptors, and the event loop cannot watch them: a task waits for each connection.
 """
 
 from __future__ import annotations
@@ -100,7 +101,7 @@ def _bound(family: int, address: tuple[Any, ...]) -> socket.socket:
     # Connections inherit the protocol number; asyncio needs it to set TCP_NODELAY.
     bound = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
     try:
-        SYSTEM.allow_rebinding(bound)
+        SYSTEM.prepare_binding(bound, False)
         if family == socket.AF_INET6:
             bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         bound.bind(address)
@@ -124,7 +125,7 @@ class _Handshake:
 
     def __init__(self, context: ssl.SSLContext, accepted: socket.socket) -> None:
         self._context, self._socket = context, accepted.dup()
-        self._alert = b""
+        self._has_sent_alert = False
 
     @property  # type: ignore[misc]
     def __class__(self) -> type[ssl.SSLContext]:  # type: ignore[override]
@@ -140,20 +141,20 @@ class _Handshake:
             except ssl.SSLError as error:
                 # Only OpenSSL's own errors have an alert. After a later check, the output would complete the handshake.
                 if error.errno == ssl.SSL_ERROR_SSL:
-                    self._alert = outgoing.read()
+                    with suppress(OSError):
+                        self._has_sent_alert = self._socket.send(outgoing.read()) > 0
                 raise
             del tls.do_handshake
 
         tls.do_handshake = do_handshake  # type: ignore[method-assign]
         return tls
 
-    async def send_alert(self) -> None:
-        if not self._alert:
+    async def let_client_read_alert(self) -> None:
+        if not self._has_sent_alert:
             return
         loop = asyncio.get_running_loop()
         with suppress(OSError):  # also the timeout
             async with asyncio.timeout(_ALERT_S):
-                await loop.sock_sendall(self._socket, self._alert)
                 self._socket.shutdown(socket.SHUT_WR)
                 # Closing with unread data resets the connection, and the client may lose the alert.
                 for _ in range(_READS_AFTER_ALERT):
@@ -182,6 +183,9 @@ class TcpListening:
         self._is_serving = False
         self._reasons = 0
         self._connecting: set[asyncio.Task[None]] = set()
+        self._accepting: list[asyncio.Task[None]] = []
+        """One for each socket, if the event loop cannot watch them."""
+        self._may_accept = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
         self._warned_s = -_WARN_INTERVAL_S
 
@@ -209,6 +213,10 @@ class TcpListening:
         self._is_serving = False
         if self._timer is not None:
             self._timer.cancel()
+        if self._accepting:
+            for accepting in self._accepting:
+                accepting.cancel()
+            await asyncio.wait(self._accepting)
         for listening in self._sockets:
             listening.close()
         self._sockets = []
@@ -219,12 +227,19 @@ class TcpListening:
             await asyncio.gather(*unfinished, return_exceptions=True)
 
     def _watch(self) -> None:
-        if self._is_serving and not self._reasons:
+        if not self._is_serving or self._reasons:
+            return
+        self._may_accept.set()
+        try:
             for listening in self._sockets:
                 self._loop.add_reader(listening, self._accept, listening)
+        except NotImplementedError:
+            if not self._accepting:
+                self._accepting = [self._loop.create_task(self._keep_accepting(each)) for each in self._sockets]
 
     def _unwatch(self) -> None:
-        if self._is_serving and not self._reasons:
+        self._may_accept.clear()
+        if self._is_serving and not self._reasons and not self._accepting:
             for listening in self._sockets:
                 self._loop.remove_reader(listening)
 
@@ -251,9 +266,29 @@ class TcpListening:
                 return
             if accepted.fileno() >= last:
                 self._wait_for_descriptors()
-            connecting = self._loop.create_task(self._connect(self._factory(), accepted))
-            self._connecting.add(connecting)
-            connecting.add_done_callback(self._connecting.discard)
+            self._begin(accepted)
+
+    async def _keep_accepting(self, listening: socket.socket) -> None:
+        while True:
+            try:
+                accepted, _ = await self._loop.sock_accept(listening)
+            except OSError as error:
+                await asyncio.sleep(_RETRY_S if error.errno in _SHORTAGES else 0)
+                continue
+            try:
+                while not self._may_accept.is_set():  # cancelling `sock_accept` for a pause could lose a connection
+                    await self._may_accept.wait()
+            except asyncio.CancelledError:
+                accepted.close()
+                raise
+            with suppress(OSError):
+                accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self._begin(accepted)
+
+    def _begin(self, accepted: socket.socket) -> None:
+        connecting = self._loop.create_task(self._connect(self._factory(), accepted))
+        self._connecting.add(connecting)
+        connecting.add_done_callback(self._connecting.discard)
 
     async def _connect(self, protocol: asyncio.BaseProtocol, accepted: socket.socket) -> None:
         handshake = None
@@ -271,7 +306,7 @@ class TcpListening:
                 accepted.close()
                 protocol.connection_lost(error if isinstance(error, OSError) else None)
                 if handshake is not None and isinstance(error, OSError):
-                    await handshake.send_alert()
+                    await handshake.let_client_read_alert()
         finally:
             if handshake is not None:
                 handshake.close()

@@ -35,7 +35,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from klamm.launch.directories import STATE_FILE, is_in_use
-    from klamm.system.processes import send_user_signal
+    from klamm.system.calls import SYSTEM
 
     state_file = os.path.join(args.data_dir, STATE_FILE)
     # The process with the lock wrote the file, so the process id in it is valid.
@@ -50,7 +50,7 @@ def run(args: argparse.Namespace) -> int:
     if before["node"] is not None:
         print(f"klamm: a restart is already running, at node {before['node']}", file=sys.stderr)
         return 1
-    send_user_signal(state["pid"])
+    SYSTEM.send_user_signal(state["pid"])
     shown = None
     progress = sys.stderr if args.json else sys.stdout
     while (now := _read(state_file)["restart"])["number"] == before["number"]:
@@ -70,5 +70,6 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _read(path: str) -> Any:
-    with open(path, encoding="utf-8") as file:
-        return json.load(file)
+    from klamm.log.disk.disk import RealDisk
+
+    return json.loads(RealDisk().read(path))  # on Windows, `open` fails while the file is being replaced

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import sys
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
+
+from klamm.system.paths import absolute
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
@@ -125,7 +126,7 @@ def _files(disk: Disk, paths: Iterable[str]) -> tuple[list[DataFile], int]:
     found: list[DataFile] = []
     status = 0
     for argument in paths:
-        path = os.path.abspath(argument)
+        path = absolute(argument)
         try:
             if disk.is_directory(path):
                 found += (contained := find_files(disk, path))

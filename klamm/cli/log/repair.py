@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
+
+from klamm.system.paths import absolute
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import ReadOnlyDisk, RealDisk
@@ -50,7 +51,7 @@ def run(args: argparse.Namespace) -> int:
     from klamm.kproto.errors import KafkaError
     from klamm.log.disk.disk import LockedError, RealDisk
 
-    paths = [os.path.abspath(path) for path in args.directories]
+    paths = [absolute(path) for path in args.directories]
     disk = RealDisk()
     try:
         with _locked(disk, paths):

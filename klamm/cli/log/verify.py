@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import sys
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
+
+from klamm.system.paths import absolute
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import ReadOnlyDisk
@@ -57,7 +58,7 @@ def run(args: argparse.Namespace) -> int:
         else:
             print("\n".join(finding_lines(finding)))
 
-    paths = [os.path.abspath(path) for path in args.directories]
+    paths = [absolute(path) for path in args.directories]
     try:
         total = sum(size_of(disk, path) for path in paths)
         with progress_bar("checking", total, not sys.stdout.isatty()) as progress:

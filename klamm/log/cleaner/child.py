@@ -81,7 +81,7 @@ class CleanerChild:
                     return
                 checkpoint(0)
                 _send(process.stdin, None)
-        except (EOFError, BrokenPipeError, pickle.UnpicklingError):
+        except (EOFError, pickle.UnpicklingError):
             raise ChildEnded(f"the process of the log cleaner has exited with status {process.wait()}") from None
         finally:
             if not isinstance(cleaned, _End):
@@ -93,7 +93,7 @@ class CleanerChild:
         path = os.pathsep.join([_ROOT, *filter(None, [os.environ.get("PYTHONPATH")])])
         code = f"from klamm.log.cleaner.child import main; main({os.getpid()})"
         try:
-            process = SYSTEM.spawn_worker([sys.executable, "-P", "-c", code], {**os.environ, "PYTHONPATH": path})
+            process = SYSTEM.spawn_python(["-P", "-c", code], {**os.environ, "PYTHONPATH": path})
         except OSError as error:
             raise ChildEnded(f"cannot start the process of the log cleaner: {error}") from None
         self._process = process
@@ -109,8 +109,8 @@ class CleanerChild:
                 assert pipe is not None
                 try:
                     pipe.close()
-                except BrokenPipeError:
-                    pass
+                except OSError:
+                    pass  # the pipe is broken
 
 
 class ChildPass:
@@ -142,8 +142,11 @@ class ChildPass:
 
 
 def _send(pipe: IO[bytes], message: object) -> None:
-    pickle.dump(message, pipe, pickle.HIGHEST_PROTOCOL)
-    pipe.flush()
+    try:
+        pickle.dump(message, pipe, pickle.HIGHEST_PROTOCOL)
+        pipe.flush()
+    except OSError:  # a broken pipe; EINVAL on Windows
+        raise EOFError from None
 
 
 def _receive(pipe: IO[bytes]) -> Any:

@@ -19,6 +19,7 @@ from klamm.system.descriptors import DESCRIPTORS
 Buffer: TypeAlias = bytes | bytearray | memoryview
 """Bytes that may be read in place. Only a writable `memoryview` is changed in place."""
 
+_native = SYSTEM.native_path
 _UNKNOWN_SIZE_BYTES = 65536
 """What is read at once of files in /proc, whose size is 0."""
 
@@ -180,7 +181,7 @@ class RealFile:
         return b"".join(parts)
 
     def truncate(self, size: int) -> None:
-        os.ftruncate(self._fd, size)
+        SYSTEM.truncate_file(self._fd, size)
 
     def preallocate(self, size: int) -> None:
         if size > self.size():
@@ -229,28 +230,28 @@ class RealDisk:
 
     def exists(self, path: str) -> bool:
         try:
-            os.lstat(path)
+            os.lstat(_native(path))
         except (FileNotFoundError, NotADirectoryError):
             return False
         return True
 
     def is_directory(self, path: str) -> bool:
-        return os.path.isdir(path)
+        return os.path.isdir(_native(path))
 
     def size(self, path: str) -> int:
-        return os.stat(path).st_size
+        return os.stat(_native(path)).st_size
 
     def modified_ms(self, path: str) -> int:
-        return os.stat(path).st_mtime_ns // 1_000_000
+        return os.stat(_native(path)).st_mtime_ns // 1_000_000
 
     def set_modified_ms(self, path: str, time_ms: int) -> None:
-        os.utime(path, ns=(time_ms * 1_000_000,) * 2)
+        os.utime(_native(path), ns=(time_ms * 1_000_000,) * 2)
 
     def list_directory(self, path: str) -> list[str]:
-        return sorted(DESCRIPTORS.use(lambda: os.listdir(path)))
+        return sorted(DESCRIPTORS.use(lambda: os.listdir(_native(path))))
 
     def make_directory(self, path: str) -> None:
-        os.makedirs(path, exist_ok=True)
+        os.makedirs(_native(path), exist_ok=True)
 
     def read(self, path: str) -> bytes:
         fd = DESCRIPTORS.open(path, os.O_RDONLY)
@@ -272,16 +273,17 @@ class RealDisk:
             SYSTEM.sync_file(fd)
         finally:
             DESCRIPTORS.close(fd)
-        SYSTEM.replace_open_file(temporary, path)
+        self.rename(temporary, path)
         self.fsync_directory(os.path.dirname(path))
 
     def protect(self, path: str) -> None:
-        os.chmod(path, 0o400)
+        SYSTEM.protect_file(_native(path))
 
     def rename(self, source: str, target: str) -> None:
-        SYSTEM.replace_open_file(source, target)
+        os.replace(_native(source), _native(target))
 
     def remove(self, path: str) -> None:
+        path = _native(path)
         try:
             os.unlink(path)
         except FileNotFoundError:
@@ -294,7 +296,7 @@ class RealDisk:
 
     def remove_tree(self, path: str) -> None:
         try:
-            DESCRIPTORS.use(lambda: shutil.rmtree(path))
+            DESCRIPTORS.use(lambda: shutil.rmtree(_native(path, True)))
         except FileNotFoundError:
             pass
 
@@ -317,7 +319,7 @@ class RealDisk:
         return _RealLock(path, fd, self._locked)
 
     def space(self, path: str) -> tuple[int, int]:
-        total, _, usable = shutil.disk_usage(path)
+        total, _, usable = shutil.disk_usage(_native(path))
         return total, usable
 
 

@@ -162,8 +162,9 @@ class MemoryDisk:
     def make_directory(self, path: str) -> None:
         if path not in self._directories:
             parent = dirname(path)
-            self.make_directory(parent)
-            self._directories[parent].add(path)
+            if parent and parent != path:  # otherwise it is a drive of Windows, or the root of its network
+                self.make_directory(parent)
+                self._directories[parent].add(path)
             self._directories[path] = set()
 
     def read(self, path: str) -> bytes:
@@ -205,7 +206,7 @@ class MemoryDisk:
         self._directories.get(dirname(path), set()).discard(path)
 
     def fsync_directory(self, path: str) -> None:
-        self._parent(path.rstrip("/") + "/")
+        """Nothing to do."""
 
     def lock(self, path: str) -> Lock:
         if path in self._locked:

@@ -11,7 +11,6 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property
-from os.path import abspath
 from types import MappingProxyType
 from typing import Final, cast
 
@@ -35,6 +34,7 @@ from klamm.server.config.setting import DEFAULT, DYNAMIC, ENVIRONMENT, OVERRIDE,
 from klamm.server.config.system_properties import not_applied, system_properties
 from klamm.server.config.unserved import refuse_unserved
 from klamm.server.config.values import ConfigError, Paths, parse, split_list
+from klamm.system.paths import absolute
 
 # BrokerConfig has getters with the names of these types, which hide them in annotations inside the class.
 Integer = int
@@ -285,9 +285,9 @@ class _Loading:
             self._given_paths[name] = text
             # Responses have absolute paths. An empty entry stays empty, as it would become the current directory; it is
             # refused below.
-            text = Paths.of(*(path and abspath(path) for path in split_list(text)))
+            text = Paths.of(*(path and absolute(path) for path in split_list(text)))
         elif name == "metadata.log.dir" and text.strip():
-            text = abspath(text.strip())
+            text = absolute(text.strip())
         if key is None or key.name not in definitions(BROKER):
             self._add_unknown(name, text, origin)
         else:
@@ -344,8 +344,8 @@ class _Loading:
         if name not in self._given_paths:
             return
         setting = self.settings[name]
-        joined = ",".join(abspath(part.strip()) for part in self._given_paths[name].split(",") if part.strip())
-        meant, parts = split_list(setting.text), tuple(map(abspath, split_list(joined)))
+        joined = ",".join(absolute(part.strip()) for part in self._given_paths[name].split(",") if part.strip())
+        meant, parts = split_list(setting.text), tuple(map(absolute, split_list(joined)))
         if parts == meant or any(exists(f"{path}/meta.properties") for path in meant if path not in parts):
             return
         found = [path for path in parts if exists(f"{path}/meta.properties")]

@@ -17,7 +17,8 @@ _NOT_APPLIED: Final = (
 def system_properties(environ: Mapping[str, str]) -> dict[str, str]:
     """Those of a JVM that Kafka's scripts start. They split the variable at white space, also inside quotes."""
     options = (word[2:].partition("=") for word in environ.get("KAFKA_OPTS", "").split() if word.startswith("-D"))
-    own = {"/": os.sep, "file.separator": os.sep, "user.home": environ.get("HOME"), "user.dir": environ.get("PWD")}
+    home = environ.get("HOME", environ.get("USERPROFILE"))
+    own = {"/": os.sep, "file.separator": os.sep, "user.home": home, "user.dir": environ.get("PWD")}
     return {name: value for name, value in own.items() if value} | {name: value for name, _, value in options}
 
 

@@ -7,6 +7,7 @@ When the metadata has the new directory, the copy replaces the log.
 from __future__ import annotations
 
 import logging
+import os
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from klamm.kproto import errors
@@ -73,7 +74,7 @@ class LogDirMoves:
 
         A replica that does not exist yet will be created in that directory. A move to another directory is cancelled.
         """
-        key = topic, index
+        key, path = (topic, index), path.replace(os.sep, "/")
         if len(topic.encode()) + len(f"-{index}") + _SUFFIX_BYTES > _NAME_BYTES_MAX:
             return errors.INVALID_TOPIC_EXCEPTION
         target = next((d for d in self._log_dirs.directories if d.path == path and d.holds_partitions), None)

@@ -8,9 +8,9 @@ from collections.abc import Mapping
 from http.client import HTTPException
 from pathlib import Path
 from typing import Final
-from urllib.parse import unquote
 
 from klamm.server.config.values import ConfigError, split_list
+from klamm.system.paths import of_file_url
 from klamm.system.text_files import decode_leniently
 
 _TIMEOUT_S: Final = 10.0
@@ -45,8 +45,7 @@ class Issuer:
         """The file, or the response to a GET, or to a POST of `form`. It blocks. Raises ValueError."""
         try:
             if self.is_file:
-                path = self.url[len("file:") :].removeprefix("//localhost").removeprefix("//")
-                return decode_leniently(Path(unquote(path)).read_bytes())
+                return decode_leniently(Path(of_file_url(self.url)).read_bytes())
             request = urllib.request.Request(self.url, form, {"Accept": "application/json", **(headers or {})})
             with urllib.request.urlopen(request, timeout=_TIMEOUT_S, context=self._tls) as response:
                 return decode_leniently(response.read(_RESPONSE_BYTES_MAX))

@@ -12,12 +12,12 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
-from urllib.parse import unquote, urlsplit
 
 from klamm.server.config.environment import JAAS_FILE
 from klamm.server.config.listener_settings import JAAS_CONFIG, ListenerSettings
 from klamm.server.config.system_properties import expand
 from klamm.server.config.values import ConfigError
+from klamm.system.paths import of_file_url
 from klamm.system.text_files import decode_leniently
 
 _GAP: Final = re.compile(r"(?:[\0- ]+|/\*.*?(?:\*/|\Z)|/[^\n]*)*", re.DOTALL)
@@ -66,7 +66,7 @@ def read_jaas_file(location: str, properties: Mapping[str, str]) -> dict[str, li
     """`location`: the value of java.security.auth.login.config, a path or a file: URL. Raises ConfigError."""
     try:
         path = expand(location.removeprefix("="), properties)
-        data = Path(unquote(urlsplit(path).path) if path.startswith("file:") else path).read_bytes()
+        data = Path(of_file_url(path) if path.startswith("file:") else path).read_bytes()
         return parse_jaas_file(decode_leniently(data), properties)
     except KeyError as error:
         raise ConfigError(JAAS_FILE, location, f"-D{error.args[0]}=VALUE in KAFKA_OPTS") from None

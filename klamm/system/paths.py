@@ -1,0 +1,17 @@
+"""Inside klamm, the paths of data directories are absolute, and "/" separates their parts, also on Windows."""
+
+from __future__ import annotations
+
+import os
+from urllib.parse import unquote
+
+
+def absolute(path: str) -> str:
+    """A user's path in that form."""
+    return os.path.abspath(path).replace(os.sep, "/")
+
+
+def of_file_url(url: str) -> str:
+    """The path of a `file:` URL. As in Java, it may be relative, and its slashes may be missing or doubled."""
+    path = unquote(url[len("file:") :].removeprefix("//localhost").removeprefix("//"))
+    return path[1:] if os.path.splitdrive(path[1:])[0].endswith(":") else path

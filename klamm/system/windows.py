@@ -1,0 +1,326 @@
+"""The calls of `calls.py` on Windows.
+
+Python's own functions open files so that they cannot be renamed or removed, and have no pread or pwrite.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import mmap
+import msvcrt
+import ntpath
+import os
+import re
+import signal
+import socket
+import sys
+import threading
+import time
+from ctypes import wintypes
+from typing import IO, TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    import asyncio
+    import subprocess
+    from collections.abc import Callable, Mapping, Sequence
+
+assert sys.platform == "win32"
+
+_KERNEL: Final = ctypes.WinDLL("kernel32", use_last_error=True)
+_HANDLE, _DWORD, _BOOL, _TEXT = wintypes.HANDLE, wintypes.DWORD, wintypes.BOOL, wintypes.LPCWSTR
+_POINTER: Final = wintypes.LPVOID
+_ConsoleHandler: Final = ctypes.WINFUNCTYPE(_BOOL, _DWORD)
+
+
+def _function(name: str, result: Any, *arguments: Any) -> Any:
+    function = getattr(_KERNEL, name)
+    function.restype, function.argtypes = result, arguments
+    return function
+
+
+_create_file = _function("CreateFileW", _HANDLE, _TEXT, _DWORD, _DWORD, _POINTER, _DWORD, _DWORD, _HANDLE)
+_set_file_information = _function("SetFileInformationByHandle", _BOOL, _HANDLE, ctypes.c_int, _POINTER, _DWORD)
+_lock_file = _function("LockFileEx", _BOOL, _HANDLE, _DWORD, _DWORD, _DWORD, _DWORD, _POINTER)
+_unlock_file = _function("UnlockFileEx", _BOOL, _HANDLE, _DWORD, _DWORD, _DWORD, _POINTER)
+_peek_pipe = _function("PeekNamedPipe", _BOOL, _HANDLE, _POINTER, _DWORD, _POINTER, _POINTER, _POINTER)
+_open_process = _function("OpenProcess", _HANDLE, _DWORD, _BOOL, _DWORD)
+_create_event = _function("CreateEventW", _HANDLE, _POINTER, _BOOL, _BOOL, _TEXT)
+_open_event = _function("OpenEventW", _HANDLE, _DWORD, _BOOL, _TEXT)
+_set_event = _function("SetEvent", _BOOL, _HANDLE)
+_wait_for = _function("WaitForSingleObject", _DWORD, _HANDLE, _DWORD)
+_close_handle = _function("CloseHandle", _BOOL, _HANDLE)
+_set_console_handler = _function("SetConsoleCtrlHandler", _BOOL, _ConsoleHandler, _BOOL)
+_process_memory = _function("K32GetProcessMemoryInfo", _BOOL, _HANDLE, _POINTER, _DWORD)
+_machine_memory = _function("GlobalMemoryStatusEx", _BOOL, _POINTER)
+
+_INVALID_HANDLE: Final = _HANDLE(-1).value
+_THIS_PROCESS: Final = _HANDLE(-1)
+_GENERIC_READ, _GENERIC_WRITE, _SYNCHRONIZE, _EVENT_MODIFY_STATE = 0x80000000, 0x40000000, 0x100000, 2
+_SHARE_ALL: Final = 7
+_OPEN_EXISTING, _OPEN_ALWAYS, _FILE_ATTRIBUTE_NORMAL = 3, 4, 0x80
+_FILE_END_OF_FILE_INFO: Final = 6
+_LOCK_AT_ONCE, _LOCK_EXCLUSIVE = 1, 2
+_SHARING_VIOLATION, _LOCK_VIOLATION = 32, 33
+_WAIT_TIMEOUT, _INFINITE = 0x102, 0xFFFFFFFF
+_CTRL_C, _CTRL_BREAK = 0, 1
+
+_POLL_S: Final = 0.02
+_OPEN_ATTEMPTS: Final = 50
+_LOCK_ATTEMPTS: Final = 5
+_SHORT_PATH_MAX: Final = 247
+"""Paths have at most 259 characters, and those of directories must leave room for a short file name."""
+_DEVICE_NAME: Final = re.compile(r"\\(con|prn|aux|nul|com\d|lpt\d)(\.|\\|$)", re.IGNORECASE)
+_DESCRIPTORS_MAX: Final = 8192
+"""The limit of the C library. Sockets do not count."""
+_CURSOR_LOCKS: Final = tuple(threading.Lock() for _ in range(64))
+"""Reads and writes move the cursor of their file, which threads share."""
+
+STOP_SIGNALS: Sequence[int] = (signal.SIGTERM, signal.SIGBREAK)
+
+
+# -- files --
+
+
+def native_path(path: str, is_tree: bool = False) -> str:
+    if path.startswith("\\\\?\\") or not ntpath.splitdrive(path)[0]:
+        return path
+    plain = ntpath.normpath(path + "/" if path.endswith(":") else path)
+    if not (is_tree or len(plain) > _SHORT_PATH_MAX or _DEVICE_NAME.search(plain)):
+        return plain
+    return f"\\\\?\\UNC{plain[1:]}" if plain.startswith("\\\\") else f"\\\\?\\{plain}"
+
+
+def open_file(path: str, flags: int, mode: int) -> int:
+    access = {os.O_RDONLY: _GENERIC_READ, os.O_WRONLY: _GENERIC_WRITE, os.O_RDWR: _GENERIC_READ | _GENERIC_WRITE}
+    wanted, disposition = access[flags & 3], _OPEN_ALWAYS if flags & os.O_CREAT else _OPEN_EXISTING
+    for _ in range(_OPEN_ATTEMPTS):
+        handle = _create_file(native_path(path), wanted, _SHARE_ALL, None, disposition, _FILE_ATTRIBUTE_NORMAL, None)
+        if handle != _INVALID_HANDLE:
+            break
+        if ctypes.get_last_error() != _SHARING_VIOLATION:
+            raise _last_error(path)
+        time.sleep(_POLL_S)  # a virus scanner or a backup has the file for a moment
+    else:
+        raise OSError(errno.EBUSY, "in use by another program", path)
+    try:
+        fd = msvcrt.open_osfhandle(handle, os.O_NOINHERIT)  # in binary mode
+    except OSError:
+        _close_handle(handle)
+        raise
+    if flags & os.O_TRUNC:
+        try:
+            truncate_file(fd, 0)
+        except OSError:
+            os.close(fd)
+            raise
+    return fd
+
+
+def read_at(fd: int, size: int, position: int) -> bytes:
+    with _CURSOR_LOCKS[fd % len(_CURSOR_LOCKS)]:
+        os.lseek(fd, position, os.SEEK_SET)
+        return os.read(fd, size)
+
+
+def write_at(fd: int, data: bytes | bytearray | memoryview, position: int) -> int:
+    with _CURSOR_LOCKS[fd % len(_CURSOR_LOCKS)]:
+        os.lseek(fd, position, os.SEEK_SET)
+        return os.write(fd, data)
+
+
+def truncate_file(fd: int, size: int) -> None:
+    """os.ftruncate moves the cursor, and extends a file by writing zeros."""
+    end = ctypes.c_int64(size)
+    if not _set_file_information(msvcrt.get_osfhandle(fd), _FILE_END_OF_FILE_INFO, ctypes.byref(end), 8):
+        raise _last_error()
+
+
+extend_file = truncate_file
+
+
+def map_file(fd: int, size: int) -> mmap.mmap:
+    raise OSError(errno.ENODEV, "a mapped file could not be shortened or removed")
+
+
+def protect_file(path: str) -> None:
+    """Nothing: the user's programs could not remove a directory with a read-only file."""
+
+
+def sync_file(fd: int) -> None:
+    os.fsync(fd)
+
+
+def sync_directory(path: str) -> None:
+    """Nothing, as in Kafka: a directory cannot be opened. NTFS has the names in its journal."""
+
+
+def lock_file(fd: int) -> bool:
+    for _ in range(_LOCK_ATTEMPTS):
+        if _try_lock(fd, _LOCK_EXCLUSIVE):
+            return True
+        time.sleep(_POLL_S)  # `is_locked` of another process has it for a moment
+    return False
+
+
+def unlock_file(fd: int) -> None:
+    if not _unlock_file(msvcrt.get_osfhandle(fd), 0, 1, 0, ctypes.byref(_locked_byte())):
+        raise _last_error()
+
+
+def is_locked(fd: int) -> bool:
+    if not _try_lock(fd, 0):
+        return True
+    unlock_file(fd)
+    return False
+
+
+def _try_lock(fd: int, kind: int) -> bool:
+    if _lock_file(msvcrt.get_osfhandle(fd), kind | _LOCK_AT_ONCE, 0, 1, 0, ctypes.byref(_locked_byte())):
+        return True
+    if ctypes.get_last_error() != _LOCK_VIOLATION:
+        raise _last_error()
+    return False
+
+
+class _Overlapped(ctypes.Structure):
+    _fields_ = (("internal", _POINTER * 2), ("offset", ctypes.c_uint64), ("event", _HANDLE))
+
+
+def _locked_byte() -> _Overlapped:
+    """Java locks all offsets. Locked bytes cannot be read, so this one is far from what a copy of the file reads."""
+    return _Overlapped(offset=1 << 40)
+
+
+def _last_error(path: str | None = None) -> OSError:
+    code = ctypes.get_last_error()
+    return OSError(0, ctypes.FormatError(code).rstrip("."), path, code)
+
+
+# -- memory, sockets and limits --
+
+
+def reserve_memory(size: int) -> mmap.mmap:
+    return mmap.mmap(-1, size)
+
+
+def peak_memory() -> int:
+    counters = (ctypes.c_size_t * 9)()  # PROCESS_MEMORY_COUNTERS: two 32-bit fields, then PeakWorkingSetSize
+    if not _process_memory(_THIS_PROCESS, counters, ctypes.sizeof(counters)):
+        raise _last_error()
+    return int(counters[1])
+
+
+def machine_memory() -> int:
+    status = (ctypes.c_uint64 * 8)(64)  # MEMORYSTATUSEX: its size and the load, then ullTotalPhys
+    if not _machine_memory(status):
+        raise _last_error()
+    return int(status[1])
+
+
+def prepare_binding(unbound: socket.socket, is_shared: bool) -> None:
+    """Here SO_REUSEADDR lets a socket take a port in use, and closing connections never keep one."""
+    unbound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR if is_shared else socket.SO_EXCLUSIVEADDRUSE, 1)
+
+
+def descriptor_limit() -> int:
+    return _DESCRIPTORS_MAX
+
+
+def raise_descriptor_limit(limit: int) -> bool:
+    return True
+
+
+# -- processes --
+
+_console_handlers: Final[list[object]] = []
+"""Windows calls them until the process ends."""
+
+
+def on_stop(loop: asyncio.AbstractEventLoop, stop: Callable[[], None], interrupt: Callable[[], None]) -> None:
+    def handle(event: int) -> bool:
+        try:
+            loop.call_soon_threadsafe(interrupt if event == _CTRL_C else stop)
+        except RuntimeError:  # the loop is closed
+            return False
+        if event not in (_CTRL_C, _CTRL_BREAK):
+            # The window is being closed. Windows ends the process when this returns, or after five seconds.
+            threading.Event().wait()
+        return True
+
+    _console_handlers.append(_ConsoleHandler(handle))
+    _set_console_handler(_console_handlers[-1], True)
+
+
+def on_user_signal(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
+    event = _create_event(None, False, False, _event_name(os.getpid()))
+    if not event:
+        raise _last_error()
+
+    def wait() -> None:
+        while _wait_for(event, _INFINITE) == 0 and not loop.is_closed():
+            loop.call_soon_threadsafe(callback)
+
+    threading.Thread(target=wait, name="klamm-signal", daemon=True).start()
+
+
+def send_user_signal(pid: int) -> None:
+    event = _open_event(_EVENT_MODIFY_STATE, False, _event_name(pid))
+    if not event:
+        raise _last_error()
+    _set_event(event)
+    _close_handle(event)
+
+
+def _event_name(pid: int) -> str:
+    return f"klamm-{pid}"
+
+
+def spawn_python(
+    arguments: Sequence[str], environment: Mapping[str, str], stderr: int | None = None
+) -> subprocess.Popen[bytes]:
+    from subprocess import CREATE_NEW_PROCESS_GROUP, CREATE_NO_WINDOW, PIPE, Popen  # most nodes never need it
+
+    # The python.exe of a virtual environment only starts the real one, which would outlive a kill for a moment.
+    python = getattr(sys, "_base_executable", sys.executable)
+    if ntpath.normcase(python) != ntpath.normcase(sys.executable):
+        environment = {**environment, "__PYVENV_LAUNCHER__": sys.executable}
+    flags = CREATE_NEW_PROCESS_GROUP | CREATE_NO_WINDOW  # a console of its own: closing the parent's does not end it
+    return Popen([python, *arguments], stdin=PIPE, stdout=PIPE, stderr=stderr, env=environment, creationflags=flags)
+
+
+def resume(child: subprocess.Popen[bytes]) -> None:
+    """Nothing: there is no signal that suspends a process."""
+
+
+def watch_pipe(loop: asyncio.AbstractEventLoop, fd: int, read: Callable[[], bool]) -> None:
+    """Polls: while a thread waits in a read, all other calls on that pipe wait too, even those that load a library."""
+    while _is_readable(fd):
+        if not read():
+            return
+    loop.call_later(_POLL_S, watch_pipe, loop, fd, read)
+
+
+def wait_readable(pipe: IO[bytes], seconds: float) -> bool:
+    deadline = time.monotonic() + seconds
+    while not _is_readable(pipe.fileno()):
+        if (left := deadline - time.monotonic()) <= 0:
+            return False
+        time.sleep(min(left, _POLL_S))
+    return True
+
+
+def _is_readable(fd: int) -> bool:
+    """Whether a pipe has data or has ended."""
+    size = _DWORD()
+    return not _peek_pipe(msvcrt.get_osfhandle(fd), None, 0, None, ctypes.byref(size), None) or size.value > 0
+
+
+def has_parent(pid: int) -> bool:
+    process = _open_process(_SYNCHRONIZE, False, pid)
+    if not process:
+        return False
+    try:
+        return bool(_wait_for(process, 0) == _WAIT_TIMEOUT)
+    finally:
+        _close_handle(process)
