@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from compat.bench import page as benchmarks
 from compat.kit.pages import KLAMM, anchor
 from compat.kit.text import share
 from klamm.cli.main import COMMANDS, parser
@@ -64,3 +65,10 @@ def test_the_readme_has_the_measured_figures():
     readme, report = text(ROOT / "README.md"), json.loads(text(KLAMM))
     assert f"Of {report['answers']:,} responses,\n**{share(report)} are equal**" in readme
     assert report["unexplained"] == 0
+
+
+def test_the_figures_are_those_of_the_stored_benchmark():
+    for name, content in benchmarks.files(json.loads(text(ROOT / "docs/benchmarks.json"))).items():
+        assert text(ROOT / "docs" / name) == content
+    rows = text(ROOT / "README.md").partition("(docs/benchmarks.md)")[2].partition("\n\n")[0].splitlines()[2:]
+    assert len(rows) == 5 and [row for row in rows if row not in text(ROOT / "docs/benchmarks.md")] == []
