@@ -13,6 +13,7 @@ import h11
 from klamm.http.message import Handler, Request, Response, text_response
 from klamm.http.streamed_body import StreamedBody
 from klamm.runtime.reply import Reply
+from klamm.system.tcp import seen_from
 
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock, Timer
@@ -47,7 +48,7 @@ class BodyMemory:
 
 
 class HttpConnection(asyncio.Protocol):
-    """`closed` is called once with this connection when it has ended."""
+    """`closed` is called once with this connection when it has ended. `host`: that of the listening socket."""
 
     def __init__(
         self,
@@ -56,9 +57,10 @@ class HttpConnection(asyncio.Protocol):
         limits: Limits,
         closed: Callable[[HttpConnection], None],
         memory: BodyMemory | None = None,
+        host: str = "",
     ) -> None:
         self._handler, self._clock, self._limits, self._closed = handler, clock, limits, closed
-        self._memory = memory or BodyMemory()
+        self._memory, self._host = memory or BodyMemory(), host
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=limits.header_bytes)
         self._transport: asyncio.Transport | None = None
         self._timer: Timer | None = None
@@ -174,7 +176,8 @@ class HttpConnection(asyncio.Protocol):
         method, body = self._head.method.decode("ascii"), b"".join(self._body)
         tls = self._transport.get_extra_info("ssl_object")
         certificate = None if tls is None else tls.getpeercert(True)
-        request = Request(method, path, query, headers, body, str(peer[0]) if peer else "", certificate)
+        client_host = seen_from(self._host, str(peer[0])) if peer else ""
+        request = Request(method, path, query, headers, body, client_host, certificate)
         self._body = []
         response: Response | Reply[Response]
         try:

@@ -28,6 +28,7 @@ class HttpServer:
         self._network, self._clock, self._handler = network, clock, handler
         self._limits, self._tls = limits or Limits(), tls
         self._listening: Listening | None = None
+        self._host = ""
         self._connections: set[HttpConnection] = set()
         self._memory = BodyMemory()
         self.accepted_count = 0
@@ -39,6 +40,7 @@ class HttpServer:
 
     async def start(self, host: str, port: int) -> int:
         """Accept connections. Returns the port, which the system chooses if `port` is 0. Raises OSError."""
+        self._host = host
         if self._tls is None:
             self._listening = await self._network.listen(self._connect, host, port)
         else:
@@ -53,7 +55,9 @@ class HttpServer:
             connection.close()
 
     def _connect(self) -> asyncio.BaseProtocol:
-        connection = HttpConnection(self._handler, self._clock, self._limits, self._disconnected, self._memory)
+        connection = HttpConnection(
+            self._handler, self._clock, self._limits, self._disconnected, self._memory, self._host
+        )
         self._connections.add(connection)
         self.accepted_count += 1
         if len(self._connections) == self._limits.connections and self._listening is not None:

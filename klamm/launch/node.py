@@ -79,19 +79,16 @@ class NodeInProcess:
         kept.keep(int(self.serving.address.rpartition(":")[2]))
 
     async def _start(self, config: BrokerConfig) -> None:
-        from klamm.server.node import Node  # a process that only runs children does not need the server
+        from klamm.server.node import Node, network_of  # a process that only runs children does not need the server
 
-        plan, services, network = self.plan, None, None
+        plan, services, network = self.plan, None, network_of(config)
+        network.held_ports = plan.held_ports
         if plan.services:
             from klamm.launch.services import HttpServices
 
             services = HttpServices(
                 config, plan.services, plan.service_peers, plan.environ, is_console_remote=plan.console_remote
             )
-        if plan.held_ports:
-            from klamm.launch.ports import NetworkWithHeldPorts
-
-            network = NetworkWithHeldPorts(plan.held_ports)
         if config.scram_users or plan.feature_levels or plan.initial_voters:
             from klamm.server.formatting import format_new_node
 

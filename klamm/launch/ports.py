@@ -6,20 +6,17 @@ listens, so connections to a stopped node are refused.
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import os
 import socket
 from collections import deque
-from collections.abc import Callable, Collection
 from typing import Final
 
 from klamm.log.disk.disk import RealDisk
-from klamm.runtime.network import Listening, TcpNetwork, TlsContext
 from klamm.server.config.addresses import PORT_MAX
 from klamm.server.config.profiles import DEFAULT_HOST
 from klamm.system.calls import SYSTEM
-from klamm.system.tcp import TcpListening, cannot_listen, not_a_host
+from klamm.system.tcp import LOOPBACK_HOSTS, bind_loopback, cannot_listen, not_a_host
 
 log = logging.getLogger(__name__)
 
@@ -32,7 +29,7 @@ class Ports:
 
     def __init__(self, *, is_holding: bool) -> None:
         self.is_holding = is_holding
-        self._holders: dict[int, socket.socket] = {}
+        self._holders: dict[int, list[socket.socket]] = {}
 
     @property
     def held(self) -> list[int]:
@@ -45,38 +42,15 @@ class Ports:
             _chosen_ports.append(port)
         if not self.is_holding:
             return port or free_ports(1, host)[0]
-        holder = _bound(host, port, is_shared=True)
-        port = int(holder.getsockname()[1])
-        self._holders[port] = holder
+        holders = _bound_like_a_listener(host, port, is_shared=True)
+        port = int(holders[0].getsockname()[1])
+        self._holders.setdefault(port, []).extend(holders)
         return port
 
     def release(self) -> None:
-        for holder in self._holders.values():
-            holder.close()
-        self._holders.clear()
-
-
-class NetworkWithHeldPorts(TcpNetwork):
-    """A network on which a node can listen on the ports that `Ports` holds, in this process or in its parent."""
-
-    def __init__(self, held: Collection[int]) -> None:
-        self._held = held
-
-    async def listen(
-        self,
-        factory: Callable[[], asyncio.BaseProtocol],
-        host: str,
-        port: int,
-        *,
-        is_serving: bool = True,
-        tls: TlsContext | None = None,
-    ) -> Listening:
-        if port not in self._held:
-            return await super().listen(factory, host, port, is_serving=is_serving, tls=tls)
-        listening = TcpListening([_bound(host, port, is_shared=True)], factory, self.backlog, tls)
-        if is_serving:
-            await listening.serve()
-        return listening
+        while self._holders:
+            for holder in self._holders.popitem()[1]:
+                holder.close()
 
 
 class KeptPort:
@@ -118,10 +92,10 @@ def is_free(host: str, port: int) -> bool:
 
 def free_ports(count: int, host: str = DEFAULT_HOST) -> list[int]:
     """TCP ports that are free now. The last ones that were chosen are left out: their nodes may not listen yet."""
-    probes, ports = [], list[int]()
+    probes, ports = list[socket.socket](), list[int]()
     try:
         while len(ports) < count:
-            probes.append(_bound(host, 0, is_shared=False))
+            probes += _bound_like_a_listener(host, 0, is_shared=False)
             if (port := int(probes[-1].getsockname()[1])) not in _chosen_ports:
                 ports.append(port)
                 _chosen_ports.append(port)
@@ -131,12 +105,16 @@ def free_ports(count: int, host: str = DEFAULT_HOST) -> list[int]:
             probe.close()
 
 
+def _bound_like_a_listener(host: str, port: int, *, is_shared: bool) -> list[socket.socket]:
+    if host in LOOPBACK_HOSTS:
+        return bind_loopback(port, is_shared=is_shared)
+    return [_bound(host, port, is_shared=is_shared)]
+
+
 def _bound(host: str, port: int, *, is_shared: bool) -> socket.socket:
-    family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    bound = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)  # asyncio needs it to set TCP_NODELAY
+    bound = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
     try:
         SYSTEM.prepare_binding(bound, is_shared)  # otherwise another process can take the port before the node listens
-        bound.setblocking(False)
         bound.bind((host, port))
     except (OSError, TypeError) as error:  # TypeError: the name of the host cannot be encoded
         bound.close()

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto.frame import SCRATCH_BYTES, SpareBuffers
 from klamm.kproto.message_summary import TopicNames
 from klamm.proxy.link import Link
+from klamm.system.tcp import seen_from
 
 if TYPE_CHECKING:
     from klamm.proxy.addresses import Address
@@ -97,7 +98,9 @@ class Proxy:
     def local_address(self, link: Link, address: Address) -> Address | None:
         """Where the link's client has to connect instead of `address`; None until `open_port` has opened it."""
         listening = self._listening.get(address)
-        return None if listening is None else (self._advertise or link.local_host, listening.port)
+        if listening is None:
+            return None
+        return self._advertise or seen_from(self._listen[0], link.local_host), listening.port
 
     async def open_port(self, address: Address) -> None:
         """Open a port for a server's address if there is none. Raises OSError."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Protocol
 
 from klamm.system.tcp import BACKLOG, TcpListening, bind, not_a_host
@@ -69,6 +69,8 @@ class TcpNetwork:
 
     backlog = BACKLOG
     tls: ssl.SSLContext | None = None
+    held_ports: Collection[int] = ()
+    """Other sockets reserve these for the node, in this process or in its parent."""
 
     async def listen(
         self,
@@ -79,9 +81,13 @@ class TcpNetwork:
         is_serving: bool = True,
         tls: TlsContext | None = None,
     ) -> Listening:
-        listening = TcpListening(await bind(host, port), factory, self.backlog, tls)
+        listening = TcpListening(await bind(host, port, is_shared=port in self.held_ports), factory, self.backlog, tls)
         if is_serving:
-            await listening.serve()
+            try:
+                await listening.serve()
+            except OSError:
+                await listening.close()
+                raise
         return listening
 
     async def connect(self, factory: Callable[[], asyncio.BaseProtocol], host: str, port: int) -> None:

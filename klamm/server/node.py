@@ -89,7 +89,7 @@ class Node:
         """The address for clients, once the node has started; of a controller alone, that of its listener."""
         self._disk = disk
         self._clock, self._kafka_clock = clock, kafka_clock
-        self._network = network or _network_of(config)
+        self._network = network or network_of(config)
         self._entropy = entropy or SystemEntropy()
         self._new_io = new_io
         self._optional_services = optional_services
@@ -413,7 +413,7 @@ def _new_cleaner_child() -> CleanerChild:
     return CleanerChild()
 
 
-def _network_of(config: BrokerConfig) -> TcpNetwork:
+def network_of(config: BrokerConfig) -> TcpNetwork:
     network = TcpNetwork()
     if config.is_set("socket.listen.backlog.size"):
         network.backlog = config.int("socket.listen.backlog.size")

@@ -3,6 +3,8 @@
 The system gives each new descriptor the lowest free number, so the number of an accepted connection shows how many are
 in use. The last ones are reserved for files: a node that cannot open a file loses a log directory. On Windows, sockets
 are no file descriptors, and the event loop cannot watch them: a task waits for each connection.
+
+A listener on 127.0.0.1 also accepts on ::1, which is the first address of `localhost` on macOS and Windows.
 """
 
 from __future__ import annotations
@@ -33,6 +35,11 @@ _ACCEPTS_PER_TURN: Final = 64
 _PORT_ATTEMPTS: Final = 20
 _ANY_ADDRESS: Final = ("", "0.0.0.0", "::")
 """As in Java, a wildcard means IPv4 and IPv6."""
+_IPV4_LOOPBACK, _IPV6_LOOPBACK = "127.0.0.1", "::1"
+LOOPBACK_HOSTS: Final = (_IPV4_LOOPBACK, "localhost")
+"""The hosts that stand for both of these addresses."""
+_IN_USE: Final = frozenset({errno.EADDRINUSE, errno.EACCES})
+"""Windows has the second for a port that another program has for itself."""
 
 _RESERVED_DESCRIPTORS_MAX: Final = 4096
 _SHORTAGES: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
@@ -55,27 +62,71 @@ def not_a_host(host: str) -> OSError:
     return OSError(errno.EADDRNOTAVAIL, f"{host!r} is not a valid host name")
 
 
-async def bind(host: str, port: int) -> list[socket.socket]:
-    """Bind sockets to all addresses of `host`, with the same port, also if `port` is 0. Raises OSError."""
+class ExactHost(str):
+    """A host to which `bind` does not add ::1, because another listener has that."""
+
+
+def seen_from(listening_host: str, address: str) -> str:
+    """An address of a connection, as its listener knows it. For one on 127.0.0.1, ::1 is another way to that address.
+
+    So ACLs and quotas for 127.0.0.1 apply to a client of `localhost`, whichever address its resolver prefers.
+    """
+    return _IPV4_LOOPBACK if address == _IPV6_LOOPBACK and listening_host == _IPV4_LOOPBACK else address
+
+
+async def bind(host: str, port: int, *, is_shared: bool = False) -> list[socket.socket]:
+    """Bind sockets to all addresses of `host`, with the same port, also if `port` is 0. Raises OSError.
+
+    Sockets with `is_shared` can have one port together.
+    """
+    if host in LOOPBACK_HOSTS and not isinstance(host, ExactHost):
+        return bind_loopback(port, is_shared=is_shared, on_in_use=_warn_of_other_program)
     loop = asyncio.get_running_loop()
-    node = None if host in _ANY_ADDRESS else host
+    node = None if host in _ANY_ADDRESS else str(host)
     try:
-        found = await loop.getaddrinfo(node, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+        resolved = await loop.getaddrinfo(node, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     except socket.gaierror as error:
         raise OSError(errno.EADDRNOTAVAIL, f"cannot listen on {host}:{port}: {error.strerror}") from None
     except UnicodeError:
         raise not_a_host(host) from None
-    addresses: list[_Address] = list(dict.fromkeys((family, address) for family, _, _, _, address in found))
+    addresses: list[_Address] = list(dict.fromkeys((family, address) for family, _, _, _, address in resolved))
     for _ in range(_PORT_ATTEMPTS):
         try:
-            return _bind_all(addresses, is_optional=node is None)
+            return _bind_all(addresses, is_optional=node is None, is_shared=is_shared)
         except OSError as error:
             if port or len(addresses) == 1 or error.errno != errno.EADDRINUSE:
                 raise
     raise OSError(errno.EADDRINUSE, f"no port is free on all addresses of {host or 'this host'}: choose a port")
 
 
-def _bind_all(addresses: list[_Address], is_optional: bool) -> list[socket.socket]:
+def bind_loopback(port: int, *, is_shared: bool, on_in_use: Callable[[int], None] | None = None) -> list[socket.socket]:
+    """Bind a socket to 127.0.0.1, and one to ::1 if the machine has that address. Raises OSError for the first only.
+
+    Port 0 is one that is free on both. `on_in_use(port)` is called if another program has the port on ::1.
+    """
+    attempts_left = 1 if port else _PORT_ATTEMPTS
+    while True:
+        first = _bound(socket.AF_INET, (_IPV4_LOOPBACK, port), is_shared)
+        chosen = first.getsockname()[1]
+        try:
+            return [first, _bound(socket.AF_INET6, (_IPV6_LOOPBACK, chosen), is_shared)]
+        except OSError as error:
+            if error.errno not in _IN_USE:
+                return [first]
+        attempts_left -= 1
+        if not attempts_left:
+            if on_in_use is not None:
+                on_in_use(chosen)
+            return [first]
+        first.close()
+
+
+def _warn_of_other_program(port: int) -> None:
+    message = "another program has [::1]:%d, and clients of localhost may reach it: give them 127.0.0.1:%d, or stop it"
+    log.warning(message, port, port)
+
+
+def _bind_all(addresses: list[_Address], *, is_optional: bool, is_shared: bool) -> list[socket.socket]:
     """Bind a socket to each address. `is_optional`: skip families that this machine does not support."""
     sockets: list[socket.socket] = []
     failure: OSError | None = None
@@ -83,7 +134,7 @@ def _bind_all(addresses: list[_Address], is_optional: bool) -> list[socket.socke
         for family, (address, port, *rest) in sorted(addresses, key=lambda pair: pair[0]):
             chosen = sockets[0].getsockname()[1] if sockets else port
             try:
-                sockets.append(_bound(family, (address, port or chosen, *rest)))
+                sockets.append(_bound(family, (address, port or chosen, *rest), is_shared))
             except OSError as error:
                 if not is_optional or error.errno not in (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL):
                     raise
@@ -97,11 +148,11 @@ def _bind_all(addresses: list[_Address], is_optional: bool) -> list[socket.socke
     return sockets
 
 
-def _bound(family: int, address: tuple[Any, ...]) -> socket.socket:
+def _bound(family: int, address: tuple[Any, ...], is_shared: bool) -> socket.socket:
     # Connections inherit the protocol number; asyncio needs it to set TCP_NODELAY.
     bound = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
     try:
-        SYSTEM.prepare_binding(bound, False)
+        SYSTEM.prepare_binding(bound, is_shared)
         if family == socket.AF_INET6:
             bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         bound.bind(address)
@@ -191,12 +242,16 @@ class TcpListening:
 
     async def serve(self) -> None:
         """Start accepting connections. Raises OSError."""
-        for listening in self._sockets:
+        for listening in list(self._sockets):
             listening.setblocking(False)
             try:
                 listening.listen(self._backlog)
             except OSError as error:  # two processes can bind a port until one of them listens
-                raise cannot_listen(listening.getsockname(), error) from None
+                if listening is self._sockets[0] or listening.getsockname()[0] != _IPV6_LOOPBACK:
+                    raise cannot_listen(listening.getsockname(), error) from None
+                _warn_of_other_program(self.port)
+                self._sockets.remove(listening)
+                listening.close()
         self._is_serving = True
         self._watch()
 

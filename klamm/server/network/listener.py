@@ -16,6 +16,7 @@ from klamm.server.network.connection import Connection
 from klamm.server.network.memory import RequestMemory
 from klamm.server.network.responses import Encoded
 from klamm.server.quotas.connection_quotas import ConnectionQuotas, canonical
+from klamm.system.tcp import seen_from
 
 log = logging.getLogger(__name__)
 
@@ -77,6 +78,7 @@ class Listener:
         self._connections: dict[int, Connection] = {}
         self._next_id = 0
         self._listening: Listening | None = None
+        self._host = ""
         self._idle_timer: Timer | None = None
         self._turn_end_ms: float | None = None
         self.is_paused = self._is_closed = False
@@ -86,6 +88,7 @@ class Listener:
 
         Raises OSError.
         """
+        self._host = host
         self._listening = await self._network.listen(self._connection, host, port, is_serving=is_serving, tls=self._tls)
         self._quotas.add(self.name, self)
         if self.limits.idle_max_ms > 0:
@@ -108,7 +111,7 @@ class Listener:
 
     def opened(self, connection: Connection) -> bool:
         """Check the limits of a new connection. False closes it, also after `close`."""
-        connection.client_host = canonical(connection.client_host)
+        connection.client_host = seen_from(self._host, canonical(connection.client_host))
         connection.moved_ms = self._clock.monotonic_ms()
         connection.is_counted = True
         if not self._quotas.admit(connection.client_host):

@@ -27,6 +27,7 @@ from klamm.server.network.reached_address import ReachedAddresses, port_mapping_
 from klamm.server.quotas.connection_limits import connection_limits
 from klamm.server.quotas.connection_quotas import ConnectionQuotas
 from klamm.server.security.outgoing import follow_stores
+from klamm.system.tcp import ExactHost
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataImage
@@ -104,6 +105,11 @@ class NodeListeners:
             tls=None if guard is None or guard.tls is None else guard.tls.context,
         )
 
+    def _host_to_bind(self, endpoint: ConfiguredEndpoint) -> str:
+        """Two listeners can share a port if one is IPv4 and the other IPv6. Then the first must leave ::1 alone."""
+        ports = [each.port for each in (*self._configured, *self._broker.config.listeners.controller)]
+        return ExactHost(endpoint.host) if endpoint.port and ports.count(endpoint.port) > 1 else endpoint.host
+
     # -- for those who look at it --
 
     def connections(self) -> list[tuple[str, Connection]]:
@@ -131,7 +137,7 @@ class NodeListeners:
             if with_fixed_ports is (endpoint.port != 0) and not self._would_be_a_way_in(endpoint):
                 listener = self._new(endpoint, apis.CONTROLLER)
                 self._controllers.append(listener)
-                ports[endpoint.name] = await listener.start(endpoint.host, endpoint.port)
+                ports[endpoint.name] = await listener.start(self._host_to_bind(endpoint), endpoint.port)
                 self._log_port(endpoint, ports[endpoint.name])
         return ports
 
@@ -158,7 +164,7 @@ class NodeListeners:
         opened = []
         for endpoint in configured.broker:
             listener = self._brokers[endpoint] = self._new(endpoint, apis.BROKER)
-            port = await listener.start(endpoint.host, endpoint.port, is_serving=False)
+            port = await listener.start(self._host_to_bind(endpoint), endpoint.port, is_serving=False)
             self._log_port(endpoint, port)
             registered = _registered(advertised.get(endpoint.name, endpoint), endpoint, port)
             if configured.is_open_to_all(endpoint) and has_other_machines(self._broker.config):
@@ -236,7 +242,7 @@ class NodeListeners:
                 continue
             try:
                 listener = self._new(endpoint, apis.BROKER)
-                port = await listener.start(endpoint.host, endpoint.port)
+                port = await listener.start(self._host_to_bind(endpoint), endpoint.port)
             except (OSError, ConfigError) as error:
                 log.error("cannot open listener %s: %s", endpoint, error)
                 failed.add(endpoint)
