@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlencode
 
@@ -78,7 +79,7 @@ class Connections:
     def _row(self, listener: str, connection: Connection, groups: list[WaitingGroup]) -> Json:
         clients = {header.context.client_id or "" for header in connection.known_headers.values()}
         seen = self._observer.waiting(connection)
-        idle_ms = self._broker.clock.monotonic_ms() - connection.active_s * 1000
+        idle_ms = (asyncio.get_running_loop().time() - connection.active_s) * 1000  # its zero can differ from ours
         waiting = []
         for api_key in connection.waiting_apis:
             known = next((call for call in seen if call.context.api_key == api_key), None)

@@ -13,7 +13,6 @@ import logging
 import os
 import re
 import struct
-import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
@@ -36,6 +35,7 @@ from klamm.server.config.profiles import CONTROLLER
 from klamm.server.config.properties import Property, escape_value
 from klamm.server.formatting import format_directories, parse_initial_controllers
 from klamm.system.paths import absolute
+from klamm.system import real_time
 
 log = logging.getLogger(__name__)
 
@@ -157,11 +157,11 @@ class ClusterDirectory:
             raise self._not_klamms(STATE_FILE)
         for node_id in ids:
             self._refuse_to_replace(os.path.join(f"node-{node_id}", SETTINGS_FILE), re.escape(_HEADER.encode()))
-        deadline = time.monotonic() + _STOPPING_S
+        deadline = real_time.monotonic() + _STOPPING_S
         while running := [node_id for node_id, node in self._nodes.items() if is_in_use(node.log_directory)]:
-            if time.monotonic() > deadline:
+            if real_time.monotonic() > deadline:
                 raise StorageError(f"{self._shown} is in use: node {_listed(running)} is running. Stop it first")
-            time.sleep(0.05)
+            real_time.sleep(0.05)
 
     def _check_identities(self, cluster_id: str | None) -> None:
         for node_id, identity in self._formatted.items():

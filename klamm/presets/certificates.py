@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from klamm.presets.secure_folder import refuse_foreign, write_private
+from klamm.runtime.clock import StoppedClock
 
 STORE_PASSWORD: Final = "changeit"
 _DAYS: Final = 365
@@ -92,7 +93,12 @@ def _is_valid(path: Path, hosts: set[str]) -> bool:
     except (ValueError, x509.ExtensionNotFound):
         return False
     ends_at = certificate.not_valid_after_utc
-    return datetime.datetime.now(datetime.UTC) < ends_at and all(_host(host) in names for host in hosts)
+    return _now() < ends_at and all(_host(host) in names for host in hosts)
+
+
+def _now() -> datetime.datetime:
+    """The time by which OpenSSL judges a certificate, also if a test has frozen that of `datetime`."""
+    return datetime.datetime.fromtimestamp(StoppedClock().time_ms() // 1000, datetime.UTC)
 
 
 def _create(files: Files, hosts: list[str], user: str, others: list[Path]) -> None:
@@ -131,7 +137,7 @@ def _certificate(name: str, issuer: tuple[Any, Any] | None, hosts: list[str]) ->
     is_authority = issuer is None
     signing_key = key if issuer is None else issuer[0]
     subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
-    now = datetime.datetime.now(datetime.UTC)
+    now = _now()
     builder = (
         x509.CertificateBuilder()
         .subject_name(subject)

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable
+from sys import modules
 from typing import Protocol
+
+from klamm.system.real_time import TIME_MACHINE, monotonic, time_ns, time_ns_without_python
 
 
 class Timer(Protocol):
@@ -34,17 +36,21 @@ class Clock(Protocol):
         ...
 
 
-class SystemClock:
+class _SystemTime:
+    """The real time, also if a test in this process has frozen Python's."""
+
+    def time_ms(self) -> int:
+        return (time_ns_without_python() if TIME_MACHINE in modules else time_ns()) // 1_000_000
+
+    def monotonic_ms(self) -> float:
+        return monotonic() * 1000.0
+
+
+class SystemClock(_SystemTime):
     """The system's clocks, and the timers of an event loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-
-    def time_ms(self) -> int:
-        return time.time_ns() // 1_000_000
-
-    def monotonic_ms(self) -> float:
-        return time.monotonic_ns() / 1e6
 
     def call_soon(self, callback: Callable[[], None]) -> Timer:
         return self._loop.call_soon(callback)
@@ -53,14 +59,8 @@ class SystemClock:
         return self._loop.call_later(delay_ms / 1000, callback)
 
 
-class StoppedClock:
+class StoppedClock(_SystemTime):
     """The system's clocks without an event loop, for commands without timers."""
-
-    def time_ms(self) -> int:
-        return time.time_ns() // 1_000_000
-
-    def monotonic_ms(self) -> float:
-        return time.monotonic_ns() / 1e6
 
     def call_soon(self, callback: Callable[[], None]) -> Timer:
         raise RuntimeError("this clock has no event loop")

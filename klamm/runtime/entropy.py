@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import os
 import random
-from typing import Protocol
+from typing import Final, Protocol
+
+_GENERATOR: Final = random.Random()
+"""Not the global one: a test in this process may have seeded that."""
 
 
 class Entropy(Protocol):
@@ -45,10 +48,10 @@ class SystemEntropy:
         return raw
 
     def random(self) -> float:
-        return random.random()
+        return _GENERATOR.random()
 
     def randrange(self, stop: int) -> int:
-        return random.randrange(stop)
+        return _GENERATOR.randrange(stop)
 
 
 class SeededEntropy:
