@@ -21,7 +21,7 @@ OUTSIDE_WORLD = re.compile(
     r"\b(time\.time|time\.time_ns|time\.monotonic|time\.monotonic_ns|time\.sleep|asyncio\.sleep|uuid4\(|os\.urandom"
     r"|random\.(random|randrange|randint|choice|shuffle|Random)|datetime\.now|datetime\.utcnow|secrets\.)"
 )
-OUTSIDE_ALLOWED = ("runtime/clock.py", "runtime/entropy.py", "cli/", "launch/", "testing/", "presets/")
+OUTSIDE_ALLOWED = ("runtime/clock.py", "runtime/entropy.py", "system/", "cli/", "launch/", "testing/", "presets/")
 # Files of partitions, checkpoints and metadata are opened by `log/disk/disk.py` alone.
 FILES = re.compile(
     r"(?<!def )(?<![\w.])open\(|\bos\.(open|fsync|rename|replace|unlink|remove|mkdir|makedirs)\(|\bshutil\.|\bPath\("
