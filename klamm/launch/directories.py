@@ -34,8 +34,8 @@ from klamm.server.config.local_cluster import AUTO_JOIN, CONTROLLER_ID_FIRST
 from klamm.server.config.profiles import CONTROLLER
 from klamm.server.config.properties import Property, escape_value
 from klamm.server.formatting import format_directories, parse_initial_controllers
-from klamm.system.paths import absolute
 from klamm.system import real_time
+from klamm.system.paths import absolute
 
 log = logging.getLogger(__name__)
 

@@ -1,7 +1,8 @@
 """Chooses the ports of a cluster: nodes must know each other's ports before they listen.
 
 A cluster in a test also keeps its ports while a node is stopped. A second bound socket reserves each port; it never
-listens, so connections to a stopped node are refused.
+listens, so connections to a stopped node are refused. macOS and the BSDs would drop them silently instead, so there the
+ports are only reserved until the nodes listen.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import logging
 import os
 import socket
+import sys
 from collections import deque
 from typing import Final
 
@@ -16,11 +18,13 @@ from klamm.log.disk.disk import RealDisk
 from klamm.server.config.addresses import PORT_MAX
 from klamm.server.config.profiles import DEFAULT_HOST
 from klamm.system.calls import SYSTEM
+from klamm.system.shared_process import keep_from_forks
 from klamm.system.tcp import LOOPBACK_HOSTS, bind_loopback, cannot_listen, not_a_host
 
 log = logging.getLogger(__name__)
 
 _KEPT_PORT_FILE: Final = "klamm.port"
+_HOLDERS_REFUSE: Final = sys.platform in ("linux", "win32")
 _chosen_ports: Final = deque[int](maxlen=1000)
 
 
@@ -46,6 +50,11 @@ class Ports:
         port = int(holders[0].getsockname()[1])
         self._holders.setdefault(port, []).extend(holders)
         return port
+
+    def nodes_listen(self) -> None:
+        """All nodes have started."""
+        if not _HOLDERS_REFUSE:
+            self.release()
 
     def release(self) -> None:
         while self._holders:
@@ -112,7 +121,7 @@ def _bound_like_a_listener(host: str, port: int, *, is_shared: bool) -> list[soc
 
 
 def _bound(host: str, port: int, *, is_shared: bool) -> socket.socket:
-    bound = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
+    bound = keep_from_forks(socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET))
     try:
         SYSTEM.prepare_binding(bound, is_shared)  # otherwise another process can take the port before the node listens
         bound.bind((host, port))

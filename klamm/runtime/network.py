@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Protocol
 
+from klamm.system.shared_process import keep_from_forks
 from klamm.system.tcp import BACKLOG, TcpListening, bind, not_a_host
 
 if TYPE_CHECKING:
@@ -92,10 +93,13 @@ class TcpNetwork:
 
     async def connect(self, factory: Callable[[], asyncio.BaseProtocol], host: str, port: int) -> None:
         tls, loop = self.tls, asyncio.get_running_loop()
+        name = None if tls is None else host
         try:
-            await loop.create_connection(factory, host, port, ssl=tls, server_hostname=None if tls is None else host)
+            transport, _ = await loop.create_connection(factory, host, port, ssl=tls, server_hostname=name)
         except UnicodeError:
             raise not_a_host(host) from None
+        if not transport.is_closing():
+            keep_from_forks(transport.get_extra_info("socket"))
 
 
 class TlsClientNetwork(TcpNetwork):

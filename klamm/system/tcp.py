@@ -20,6 +20,7 @@ from contextlib import suppress
 from typing import Any, Final, cast
 
 from klamm.system.calls import SYSTEM
+from klamm.system.shared_process import keep_from_forks
 
 log = logging.getLogger(__name__)
 
@@ -150,7 +151,7 @@ def _bind_all(addresses: list[_Address], *, is_optional: bool, is_shared: bool) 
 
 def _bound(family: int, address: tuple[Any, ...], is_shared: bool) -> socket.socket:
     # Connections inherit the protocol number; asyncio needs it to set TCP_NODELAY.
-    bound = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+    bound = keep_from_forks(socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP))
     try:
         SYSTEM.prepare_binding(bound, is_shared)
         if family == socket.AF_INET6:
@@ -175,7 +176,7 @@ class _Handshake:
     """
 
     def __init__(self, context: ssl.SSLContext, accepted: socket.socket) -> None:
-        self._context, self._socket = context, accepted.dup()
+        self._context, self._socket = context, keep_from_forks(accepted.dup())
         self._has_sent_alert = False
 
     @property  # type: ignore[misc]
@@ -276,6 +277,7 @@ class TcpListening:
             listening.close()
         self._sockets = []
         if self._tls is not None and self._connecting:
+            await asyncio.sleep(0)  # a task that is cancelled before its first step would not close its socket
             unfinished = list(self._connecting)
             for connecting in unfinished:
                 connecting.cancel()
@@ -341,7 +343,15 @@ class TcpListening:
             self._begin(accepted)
 
     def _begin(self, accepted: socket.socket) -> None:
-        connecting = self._loop.create_task(self._connect(self._factory(), accepted))
+        try:
+            protocol = self._factory()
+        except Exception as error:  # it would end the task that accepts
+            accepted.close()
+            self._loop.call_exception_handler(
+                {"message": f"port {self.port} cannot serve a client", "exception": error}
+            )
+            return
+        connecting = self._loop.create_task(self._connect(protocol, keep_from_forks(accepted)))
         self._connecting.add(connecting)
         connecting.add_done_callback(self._connecting.discard)
 

@@ -7,11 +7,17 @@
 
 `async with` works, too. `Cluster(brokers=3)` has three nodes, and each can be killed and restarted. The pytest plugin
 has fixtures with one broker: `klamm_cluster`, `klamm_module_cluster` and `klamm_session_cluster`.
+
+Begin with `cluster.py`. `background.py` runs the nodes beside the test, and `host.py` moves that to a child process.
 """
 
+import sys
 from typing import TYPE_CHECKING
 
 __all__ = ["Cluster", "ClusterError", "ClusterNode"]
+
+prefers_child = False
+"""Whether a cluster without the argument `process` runs in a child process. The pytest plugin sets it."""
 
 if TYPE_CHECKING:
     from klamm.testing.cluster import Cluster, ClusterError, ClusterNode
@@ -21,9 +27,13 @@ else:
     def __getattr__(name: str) -> object:
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from klamm.testing.fake_files import prepare
+
+        prepare()
         from klamm.testing import cluster
 
         return getattr(cluster, name)
 
     def __dir__() -> list[str]:
-        return sorted({*globals(), *__all__})
+        # freezegun reads all names of all modules, and would load the server.
+        return sorted({*globals(), *(() if "freezegun" in sys.modules else __all__)})

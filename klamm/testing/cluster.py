@@ -1,4 +1,4 @@
-"""`Cluster`: the nodes of a `ClusterSpec` for a test, on a thread of this process or as child processes.
+"""`Cluster`: the nodes of a `ClusterSpec` for a test, on a thread of this process or in child processes.
 
 Topics are created and deleted with Kafka's requests, in the same way for both.
 """
@@ -9,135 +9,44 @@ import asyncio
 import contextlib
 import os
 import re
-import threading
-import time
-import weakref
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+import sys
+from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-from klamm.launch.node import NodeInProcess
-from klamm.launch.plan import nodes_in, plan_cluster
-from klamm.launch.ports import Ports
-from klamm.launch.runner import NodeEnded, NodeRunner, Runner, error_text
+from klamm import testing
 from klamm.launch.spec import ClusterSpec, setting_texts
-from klamm.metadata.features import KRAFT_VERSION
-from klamm.server.config.profiles import DEFAULT_HOST, TEST
-from klamm.server.network.event_loop import new_event_loop
-from klamm.system.descriptors import OPEN_MAX, raise_descriptor_limit
+from klamm.server.config.profiles import TEST
+from klamm.system import real_time
+from klamm.system.shared_process import may_open
+from klamm.testing import fake_files
+from klamm.testing.background import TIMEOUT_S, Background, NodeStatus
+from klamm.testing.background import ClusterError as ClusterError
 
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
+    from klamm.testing.host import Host
 
 _T = TypeVar("_T")
-_TIMEOUT_S: Final = 30.0
 _SETTLE_PARTITION_S: Final = 0.05
 """Added for each partition that a broker has to create, for busy machines."""
 _POLL_S: Final = 0.002
-_QUICK: Final[Mapping[str, str]] = {
-    # Kafka's timeouts of seconds are for networks; these nodes share a machine.
-    "controller.quorum.election.timeout.ms": "60",
-    "controller.quorum.election.backoff.max.ms": "60",
-    "controller.quorum.fetch.timeout.ms": "500",
-    "broker.heartbeat.interval.ms": "100",
-    "broker.session.timeout.ms": "1000",
-    "replica.lag.time.max.ms": "1000",
-}
-"""Defaults for several nodes, so that a stopped node is detected quickly."""
-
-
-class ClusterError(RuntimeError):
-    """The cluster could not be started, or is not running."""
-
-
-class _Background:
-    """Runs a cluster in an event loop on a daemon thread. The methods are for the threads of the test."""
-
-    runner: Runner
-
-    def __init__(self, spec: ClusterSpec, *, as_processes: bool) -> None:
-        """Return when all nodes serve. Raises ClusterError."""
-        self._spec, self._as_processes = spec, as_processes
-        self._loop, self._stopping = new_event_loop(), asyncio.Event()
-        self._is_settled = threading.Event()
-        self._error: BaseException | None = None
-        self._thread = threading.Thread(target=self._run, name="klamm-cluster", daemon=True)
-        self._thread.start()
-        try:
-            if not self._is_settled.wait(_TIMEOUT_S):
-                raise ClusterError(f"the cluster did not start within {_TIMEOUT_S:.0f} s")
-        except BaseException:
-            self.stop()
-            raise
-        if self._error is not None:
-            self._thread.join()
-            raise _not_started("the cluster", self._error) from self._error
-
-    def stop(self) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop has ended with an error
-            self._loop.call_soon_threadsafe(self._stopping.set)
-        self._thread.join()
-        if self._error is not None:
-            raise self._error
-
-    def call(self, work: Coroutine[Any, Any, None]) -> None:
-        asyncio.run_coroutine_threadsafe(work, self._loop).result()
-
-    def _run(self) -> None:
-        try:
-            with asyncio.Runner(loop_factory=lambda: self._loop) as runner, contextlib.ExitStack() as resources:
-                runner.run(self._serve(resources))
-        except BaseException as error:
-            self._error = error
-        finally:
-            self._is_settled.set()
-
-    async def _serve(self, resources: contextlib.ExitStack) -> None:
-        spec, ports = self._spec, Ports(is_holding=True)
-        resources.callback(ports.release)
-        if spec.secure is not None:
-            spec = spec._replace(secure_dir=self._temporary_directory(resources))
-        new_node: Callable[..., NodeRunner] = NodeInProcess
-        if self._as_processes:
-            from klamm.launch.child import NodeProcess
-
-            new_node = NodeProcess
-            if spec.memory:  # a restarted process must find its data
-                spec = spec._replace(memory=False, data_dir=self._temporary_directory(resources))
-        elif not spec.memory:
-            raise_descriptor_limit(OPEN_MAX)
-        # The variables that `klamm start` reads are meant for other brokers.
-        environ = {name: value for name, value in os.environ.items() if not re.match("KAFKA_|CLUSTER_ID$", name)}
-        plan = plan_cluster(spec, environ, ports)
-        runner = self.runner = Runner(plan, map(new_node, plan.nodes))
-        try:
-            if await runner.start_unless(self._stopping):
-                self._is_settled.set()
-                await self._stopping.wait()
-                # Data that is lost anyway needs no new leaders.
-                if not self._spec.memory or len(runner.nodes) == 1:
-                    with contextlib.suppress(TimeoutError):
-                        await asyncio.wait_for(runner.stop(), _TIMEOUT_S)
-        finally:
-            await runner.kill()
-
-    def _temporary_directory(self, resources: contextlib.ExitStack) -> str:
-        import shutil
-        import tempfile
-
-        path = tempfile.mkdtemp(prefix="klamm-")
-        resources.callback(weakref.finalize(self, shutil.rmtree, path, ignore_errors=True))  # or when Python exits
-        return path
+_SHARED_DESCRIPTORS_MIN: Final = 1024
+"""With fewer, the broker and the test would take them from each other."""
 
 
 class ClusterNode:
     """One node of a running cluster. It keeps its ports and its data when it is restarted."""
 
-    def __init__(self, background: _Background, node: NodeRunner) -> None:
+    def __init__(self, background: Background | Host, node: NodeStatus) -> None:
         self.node_id = node.serving.node_id
         self.roles = tuple(node.plan.roles)
         """`broker`, `controller`, or both."""
-        self._background, self._node = background, node
+        self._background, self._owner = background, os.getpid()
+
+    @property
+    def _node(self) -> NodeStatus:
+        return self._background.nodes()[self.node_id]
 
     @property
     def bootstrap_servers(self) -> str:
@@ -156,45 +65,38 @@ class ClusterNode:
 
     @property
     def is_running(self) -> bool:
-        return self._node.is_ready
+        return self._node.is_running
 
     def _connect(self) -> Client:
         """A client with all rights. Raises ClusterError if another cluster has the node's address."""
         from klamm.client.blocking import Client
         from klamm.server.security.node_secret import node_login, secret_from
 
-        plan = self._node.plan
+        plan, serving, _ = self._node
         login = node_login(secret_from(plan.environ)) if plan.address_for_nodes else None
         with contextlib.ExitStack() as on_error:
-            client = on_error.enter_context(
-                Client([plan.address_for_nodes or self.bootstrap_servers], time, login=login)
-            )
-            if (other := client.metadata().cluster_id) != self._node.serving.cluster_id:
-                raise ClusterError(f"{self.bootstrap_servers} belongs to another cluster, {other}; it was not changed")
+            client = on_error.enter_context(Client([plan.address_for_nodes or serving.address], real_time, login=login))
+            if (other := client.metadata().cluster_id) != serving.cluster_id:
+                raise ClusterError(f"{serving.address} belongs to another cluster, {other}; it was not changed")
             on_error.pop_all()
         return client
 
     def start(self) -> None:
         """Start it after `stop` or `kill`, and wait until it serves. Raises ClusterError if it is running."""
         self._check(is_running=False)
-        try:
-            self._background.call(asyncio.wait_for(self._node.start(), _TIMEOUT_S))
-        except Exception as error:
-            self._background.call(self._node.kill())
-            raise _not_started(f"node {self.node_id}", error) from error
+        with _real_files(self._background):
+            self._background.start_node(self.node_id)
 
     def stop(self) -> None:
         """Stop it cleanly, like SIGTERM: others become leaders. Raises ClusterError if it is not running."""
         self._check(is_running=True)
-        try:
-            self._background.call(asyncio.wait_for(self._node.stop(), _TIMEOUT_S))
-        except TimeoutError:
-            self._background.call(self._node.kill())
+        with _real_files(self._background):
+            self._background.stop_node(self.node_id)
 
     def kill(self) -> None:
         """End it at once, like SIGKILL, without notice to others. Raises ClusterError if it is not running."""
         self._check(is_running=True)
-        self._background.call(self._node.kill())
+        self._background.kill_node(self.node_id)
 
     def restart(self) -> None:
         """`stop` and `start`."""
@@ -202,6 +104,8 @@ class ClusterNode:
         self.start()
 
     def _check(self, *, is_running: bool) -> None:
+        if os.getpid() != self._owner:
+            raise ClusterError(f"only the process that started the cluster can stop and start node {self.node_id}")
         if self.is_running is not is_running:
             state = "already running" if self.is_running else "not running: call start() first"
             raise ClusterError(f"node {self.node_id} is {state}")
@@ -212,7 +116,8 @@ class Cluster:
 
     The arguments are those of `klamm start`. `config`: Kafka's settings; they override the profile. `brokers`: their
     number; the ids are 1, 2, ..., and 101, 102, ... for separate `controllers`. `process=True` runs each node as a
-    child process. `data_dir`: a directory for the data; by default it is in memory, and for child processes in a
+    child process, and False in this one. By default they run in this one if they can share it, and otherwise together
+    in one child. `data_dir`: a directory for the data; by default it is in memory, and with `process=True` in a
     temporary directory. `port`: the first broker's. `secure`: what clients need, such as "tls,scram"; see
     `client_config`. `registry`, `rest`, `metrics`, `console`, `http`: True for a service on a free port, or its port.
     `faults`: rules such as "api=Produce,nth=2,do=error,error=NOT_ENOUGH_REPLICAS".
@@ -225,7 +130,7 @@ class Cluster:
         *,
         config: Mapping[str, str | int | bool] | None = None,
         data_dir: str | os.PathLike[str] | None = None,
-        process: bool = False,
+        process: bool | None = None,
         port: int = 0,
         brokers: int = 1,
         controllers: int = 0,
@@ -240,6 +145,7 @@ class Cluster:
         features: Mapping[str, int] | None = None,
         faults: Sequence[str] = (),
     ) -> None:
+        fake_files.prepare()
         services = {"registry": registry, "rest": rest, "metrics": metrics, "console": console, "http": http}
         ports: dict[str, Any] = {name: 0 if given is True else given for name, given in services.items()}
         self._spec = ClusterSpec(
@@ -261,23 +167,30 @@ class Cluster:
         except ValueError as error:
             # The names of the arguments, not of the flags.
             raise ValueError(re.sub(r"--([a-z-]+)", lambda flag: flag[1].replace("-", "_"), str(error))) from None
-        self._as_processes = process
-        self._background: _Background | None = None
+        self._spec = self._spec._replace(features=dict(self._spec.features))  # any mapping; a child gets it pickled
+        self._process = process
+        self._background: Background | Host | None = None
+        self._owner = 0
+        """The process that has started the cluster."""
         self._nodes: dict[int, ClusterNode] = {}
 
-    def _completed_spec(self) -> ClusterSpec:
-        spec = self._spec
-        if spec.brokers is None and spec.data_dir and nodes_in(spec.data_dir):  # as of `klamm start --brokers 1`
-            spec = spec._replace(brokers=1)
-        if spec.brokers is not None:
-            # Static voters can have other ports at each start, so copies of a directory can run side by side.
-            return spec._replace(settings={**_QUICK, **spec.settings}, features={KRAFT_VERSION: 0, **spec.features})
-        if self._as_processes and spec.data_dir and not spec.port and spec.secure is None:
-            # Port 0 of the listener, as with `klamm start --port 0`, is the port of the last start if that is free.
-            spec = spec._replace(settings={"listeners": f"PLAINTEXT://{DEFAULT_HOST}:0", **spec.settings})
-        return spec
+    def _needs_host(self) -> bool:
+        """Whether the cluster runs in a child process. Raises ClusterError if it must, and may not."""
+        patched = _patched_by_greenlets()
+        if self._process is None:
+            is_crowded = not may_open(_SHARED_DESCRIPTORS_MIN)
+            return testing.prefers_child or bool(patched) or fake_files.is_in_use() or is_crowded
+        if self._process:
+            return bool(patched) or fake_files.is_in_use()
+        if not patched.isdisjoint({"threading", "thread"}):
+            raise ClusterError(
+                "a cluster needs real threads, which gevent or eventlet has replaced: omit process=False"
+            )
+        if fake_files.is_in_use() and (self._spec.data_dir or self._spec.secure):
+            raise ClusterError("data_dir and secure need real files, which pyfakefs has replaced: omit process=False")
+        return False
 
-    def _running(self) -> _Background:
+    def _running(self) -> Background | Host:
         if self._background is None:
             raise ClusterError("the cluster is not running: use it in a `with` block, or call start() first")
         return self._background
@@ -323,7 +236,7 @@ class Cluster:
     @property
     def client_config(self) -> dict[str, str]:
         """The settings of a client with all rights, by the names of librdkafka: `Producer(cluster.client_config)`."""
-        if (preset := self._running().runner.preset) is None:
+        if (preset := self._running().preset) is None:
             return {"bootstrap.servers": self.bootstrap_servers}
         from klamm.presets.snippets import librdkafka
 
@@ -332,7 +245,7 @@ class Cluster:
     @property
     def client_properties(self) -> str:
         """The same as a properties file, for Java clients and Kafka's tools."""
-        if (preset := self._running().runner.preset) is None:
+        if (preset := self._running().preset) is None:
             return f"bootstrap.servers={self.bootstrap_servers}\n"
         from klamm.presets.snippets import properties
 
@@ -341,15 +254,24 @@ class Cluster:
     def start(self) -> Self:
         """Start all nodes and wait until they serve. Does nothing if the cluster is running."""
         if self._background is None:
-            background = self._background = _Background(self._completed_spec(), as_processes=self._as_processes)
-            self._nodes = {node.serving.node_id: ClusterNode(background, node) for node in background.runner.nodes}
+            fake_files.prepare()
+            runs_it: type[Background | Host] = Background
+            if self._needs_host():
+                from klamm.testing.host import Host
+
+                runs_it = Host
+            with fake_files.paused():
+                background = self._background = runs_it(self._spec, as_processes=bool(self._process))
+            self._owner = os.getpid()
+            self._nodes = {node_id: ClusterNode(background, node) for node_id, node in background.nodes().items()}
         return self
 
     def stop(self) -> None:
-        """Stop all nodes. Only a given `data_dir` remains. Can be called again."""
+        """Stop all nodes. Only a given `data_dir` remains. Can be called again, and does nothing in a forked child."""
         background, self._background = self._background, None
-        if background is not None:
-            background.stop()
+        if background is not None and os.getpid() == self._owner:
+            with _real_files(background):
+                background.stop()
 
     def __enter__(self) -> Self:
         return self.start()
@@ -435,14 +357,25 @@ class Cluster:
     def _await_everywhere(self, condition: Callable[[Client, int], bool], partitions: int = 0) -> None:
         """Wait until `condition(client, node_id)` is true for every running broker."""
         for node in self._brokers:
-            deadline = time.monotonic() + _TIMEOUT_S + _SETTLE_PARTITION_S * partitions
+            deadline = real_time.monotonic() + TIMEOUT_S + _SETTLE_PARTITION_S * partitions
             while node.is_running:
                 with node._connect() as client:
                     if condition(client, node.node_id):
                         break
-                if time.monotonic() > deadline:
+                if real_time.monotonic() > deadline:
                     raise ClusterError(f"node {node.node_id} did not apply the change in time")
-                time.sleep(_POLL_S)
+                real_time.sleep(_POLL_S)
+
+
+def _patched_by_greenlets() -> set[str]:
+    """The modules of Python that gevent or eventlet has patched."""
+    by_gevent = getattr(sys.modules.get("gevent.monkey"), "saved", ())
+    return {*by_gevent, *getattr(sys.modules.get("eventlet.patcher"), "already_patched", ())}
+
+
+def _real_files(background: Background | Host) -> contextlib.AbstractContextManager[None]:
+    """For work of the cluster's thread in which Python's own modules use files or start processes."""
+    return fake_files.paused() if isinstance(background, Background) else contextlib.nullcontext()
 
 
 async def _in_background(function: Callable[[], _T]) -> _T:
@@ -454,10 +387,3 @@ async def _in_background(function: Callable[[], _T]) -> _T:
     else:
         return await asyncio.to_thread(function)
     return function()
-
-
-def _not_started(what: str, error: BaseException) -> ClusterError:
-    if isinstance(error, TimeoutError):
-        return ClusterError(f"{what} did not start within {_TIMEOUT_S:.0f} s: most of the controllers must be running")
-    output = f"\n{error.output}" if isinstance(error, NodeEnded) else ""
-    return ClusterError(f"{what} did not start: {error_text(error)}{output}")

@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from klamm import testing
+
 if TYPE_CHECKING:
     from klamm.testing.cluster import Cluster
 
@@ -41,10 +43,20 @@ def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
             sys.meta_path.remove(finder)
 
 
-def _cluster() -> Iterator[Cluster]:
-    from klamm.testing.cluster import Cluster
+def pytest_addoption(parser: pytest.Parser) -> None:
+    text = "run klamm's clusters in a child process, unless they have the argument `process`"
+    parser.getgroup("klamm").addoption("--klamm-process", action="store_true", help=text)
+    parser.addini("klamm_process", text, type="bool", default=False)
 
-    with Cluster() as cluster:
+
+def pytest_configure(config: pytest.Config) -> None:
+    former = testing.prefers_child  # a run can be inside another one
+    testing.prefers_child = config.getoption("--klamm-process") or config.getini("klamm_process")
+    config.add_cleanup(lambda: setattr(testing, "prefers_child", former))
+
+
+def _cluster() -> Iterator[Cluster]:
+    with testing.Cluster() as cluster:
         yield cluster
 
 

@@ -1,0 +1,129 @@
+"""For nodes that share their process with a test: its limit of descriptors, and the children that it forks.
+
+A forked child inherits every socket, and keeps it open after the node has closed it: a client would wait for the end of
+its connection, and a port would stay in use. So the child gives up the sockets of klamm before the fork returns.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Final, Protocol, TypeVar
+
+from klamm.system.calls import SYSTEM
+from klamm.system.descriptors import DESCRIPTORS, OPEN_MAX, raise_descriptor_limit
+
+_FORK_TIMEOUT_S: Final = 2.0
+
+
+class _Socket(Protocol):
+    def fileno(self) -> int:
+        """-1 after it was closed."""
+
+
+S = TypeVar("S", bound=_Socket)
+
+
+class _Sharing:
+    """The state of this process. `count`: the clusters that run in it."""
+
+    def __init__(self) -> None:
+        self.lock = threading.Lock()
+        self.count = 0
+        self.former_limit = self.raised_limit = 0
+        self.sockets: dict[int, _Socket] = {}
+        """By descriptor. A closed one stays until its number is used again."""
+        self.forks: dict[int, tuple[socket.socket, socket.socket]] = {}
+        """For each thread that is forking, the connection between parent and child."""
+        self.watches_forks = self.has_used_files = False
+
+
+_STATE: Final = _Sharing()
+
+
+@contextmanager
+def sharing_process(*, uses_files: bool) -> Iterator[None]:
+    """Around the life of a cluster. The limit of descriptors is raised until the last cluster has ended."""
+    with _STATE.lock:
+        if sys.platform != "win32" and not _STATE.watches_forks:
+            _STATE.watches_forks = True
+            os.register_at_fork(before=_before_fork, after_in_parent=_await_child, after_in_child=_leave_sockets)
+        limit = SYSTEM.descriptor_limit()
+        if not _STATE.count or limit != _STATE.raised_limit:
+            _STATE.former_limit = limit
+        raise_descriptor_limit(OPEN_MAX)
+        _STATE.raised_limit = SYSTEM.descriptor_limit()
+        _STATE.has_used_files |= uses_files
+        _STATE.count += 1
+    try:
+        yield
+    finally:
+        with _STATE.lock:
+            _STATE.count -= 1
+            if not _STATE.count:
+                _STATE.sockets.clear()
+                if _STATE.has_used_files:
+                    DESCRIPTORS.reserve(0)
+                if SYSTEM.descriptor_limit() == _STATE.raised_limit != _STATE.former_limit:
+                    _lower_descriptor_limit(_STATE.former_limit)
+
+
+def may_open(count: int) -> bool:
+    """Whether this process can raise its limit of descriptors to `count`."""
+    if sys.platform == "win32":
+        return count <= SYSTEM.descriptor_limit()
+    else:
+        import resource
+
+        _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        return hard == resource.RLIM_INFINITY or count <= hard
+
+
+def _lower_descriptor_limit(limit: int) -> None:
+    if sys.platform != "win32":
+        import resource
+
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
+
+
+def keep_from_forks(own: S) -> S:
+    """Returns the socket. No forked child keeps it, if a cluster shares this process."""
+    if _STATE.count:
+        _STATE.sockets[own.fileno()] = own
+    return own
+
+
+def _before_fork() -> None:
+    if _STATE.sockets:
+        with suppress(OSError):  # without free descriptors the parent does not wait
+            _STATE.forks[threading.get_ident()] = socket.socketpair()
+
+
+def _await_child() -> None:
+    """The test may stop a node before the system has let the child run."""
+    if (ends := _STATE.forks.pop(threading.get_ident(), None)) is not None:
+        parent, child = ends
+        child.close()
+        with parent, suppress(OSError):
+            parent.settimeout(_FORK_TIMEOUT_S)
+            parent.recv(1)
+
+
+def _leave_sockets() -> None:
+    """In the child. Each number stays in use, because the socket's object will close it."""
+    _STATE.lock = threading.Lock()  # another thread may have held it
+    inherited = [number for number, own in _STATE.sockets.items() if own.fileno() == number]
+    if inherited:
+        with socket.socket() as unconnected:
+            for number in inherited:
+                with suppress(OSError):  # a number above a limit that the test has lowered
+                    os.dup2(unconnected.fileno(), number, inheritable=False)
+    _STATE.sockets.clear()
+    if (ends := _STATE.forks.pop(threading.get_ident(), None)) is not None:
+        parent, child = ends
+        with parent, child:
+            child.send(b".")

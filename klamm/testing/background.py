@@ -1,0 +1,196 @@
+"""A running cluster: its event loop on a thread of this process, and its nodes in that loop or as child processes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import re
+import threading
+import weakref
+from collections.abc import Callable, Coroutine, Mapping
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from klamm.launch.node import NodeInProcess, Serving
+from klamm.launch.plan import NodePlan, nodes_in, plan_cluster
+from klamm.launch.ports import Ports
+from klamm.launch.runner import NodeEnded, NodeRunner, Runner, error_text
+from klamm.metadata.features import KRAFT_VERSION
+from klamm.server.config.profiles import DEFAULT_HOST
+from klamm.server.network.event_loop import new_event_loop
+from klamm.system.shared_process import sharing_process
+
+if TYPE_CHECKING:
+    from klamm.launch.spec import ClusterSpec
+
+TIMEOUT_S: Final = 30.0
+_QUICK: Final[Mapping[str, str]] = {
+    # Kafka's timeouts of seconds are for networks; these nodes share a machine.
+    "controller.quorum.election.timeout.ms": "60",
+    "controller.quorum.election.backoff.max.ms": "60",
+    "controller.quorum.fetch.timeout.ms": "500",
+    "broker.heartbeat.interval.ms": "100",
+    "broker.session.timeout.ms": "1000",
+    "replica.lag.time.max.ms": "1000",
+}
+"""Defaults for several nodes, so that a stopped node is detected quickly."""
+
+
+class ClusterError(RuntimeError):
+    """The cluster could not be started, or is not running."""
+
+
+class NodeStatus(NamedTuple):
+    """`serving`: the report of the node's last start."""
+
+    plan: NodePlan
+    serving: Serving
+    is_running: bool
+
+
+class Background:
+    """Runs a cluster in an event loop on a daemon thread. The methods are for the threads of the test."""
+
+    _runner: Runner
+
+    def __init__(self, spec: ClusterSpec, *, as_processes: bool) -> None:
+        """Return when all nodes serve. Raises ClusterError."""
+        self._spec, self._as_processes = spec, as_processes
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._stopping, self._is_stopped = asyncio.Event(), False
+        self._is_settled = threading.Event()
+        self._error: BaseException | None = None
+        self._thread = threading.Thread(target=self._run, name="klamm-cluster", daemon=True)
+        self._thread.start()
+        try:
+            if not self._await_start():
+                raise ClusterError(f"the cluster did not start within {TIMEOUT_S:.0f} s")
+        except BaseException:
+            self._end(TIMEOUT_S)  # a thread that hangs in a system call cleans up when that returns
+            raise
+        if self._error is not None:
+            self._thread.join()
+            raise _not_started("the cluster", self._error) from self._error
+        self.preset = self._runner.preset
+
+    def _await_start(self) -> bool:
+        return self._is_settled.wait(TIMEOUT_S)
+
+    def stop(self) -> None:
+        self._end(None)
+        if self._error is not None:
+            raise self._error
+
+    def nodes(self) -> dict[int, NodeStatus]:
+        return {node.serving.node_id: NodeStatus(node.plan, node.serving, node.is_ready) for node in self._runner.nodes}
+
+    def start_node(self, node_id: int) -> None:
+        """Raises ClusterError."""
+        try:
+            self._call(asyncio.wait_for(self._node(node_id).start(), TIMEOUT_S))
+        except Exception as error:
+            self.kill_node(node_id)
+            raise _not_started(f"node {node_id}", error) from error
+
+    def stop_node(self, node_id: int) -> None:
+        try:
+            self._call(asyncio.wait_for(self._node(node_id).stop(), TIMEOUT_S))
+        except TimeoutError:
+            self.kill_node(node_id)
+
+    def kill_node(self, node_id: int) -> None:
+        self._call(self._node(node_id).kill())
+
+    def _node(self, node_id: int) -> NodeRunner:
+        if self._is_stopped:
+            raise ClusterError(f"the cluster of node {node_id} has been stopped")
+        return next(node for node in self._runner.nodes if node.serving.node_id == node_id)
+
+    def _call(self, work: Coroutine[Any, Any, None]) -> None:
+        assert self._loop is not None
+        asyncio.run_coroutine_threadsafe(work, self._loop).result()
+
+    def _end(self, timeout_s: float | None) -> None:
+        self._is_stopped = True
+        if self._loop is not None:
+            with contextlib.suppress(RuntimeError):  # the loop has ended with an error
+                self._loop.call_soon_threadsafe(self._stopping.set)
+        self._thread.join(timeout_s)
+
+    def _run(self) -> None:
+        try:
+            # The loop is created on this thread: on the main thread of Windows it would take over the test's signals.
+            with (
+                sharing_process(uses_files=not self._spec.memory),
+                contextlib.ExitStack() as resources,
+                asyncio.Runner(loop_factory=new_event_loop) as runner,
+            ):
+                self._loop = runner.get_loop()
+                if not self._is_stopped:
+                    runner.run(self._serve(resources))
+        except BaseException as error:
+            self._error = error
+        finally:
+            self._is_settled.set()
+
+    async def _serve(self, resources: contextlib.ExitStack) -> None:
+        spec, ports = _completed(self._spec, as_processes=self._as_processes), Ports(is_holding=True)
+        resources.callback(ports.release)
+        if spec.secure is not None:
+            spec = spec._replace(secure_dir=self._temporary_directory(resources))
+        new_node: Callable[..., NodeRunner] = NodeInProcess
+        if self._as_processes:
+            from klamm.launch.child import NodeProcess
+
+            new_node = NodeProcess
+            if spec.memory:  # a restarted process must find its data
+                spec = spec._replace(memory=False, data_dir=self._temporary_directory(resources))
+        # The variables that `klamm start` reads are meant for other brokers.
+        environ = {name: value for name, value in os.environ.items() if not re.match("KAFKA_|CLUSTER_ID$", name)}
+        plan = plan_cluster(spec, environ, ports)
+        runner = self._runner = Runner(plan, map(new_node, plan.nodes))
+        try:
+            if await runner.start_unless(self._stopping):
+                ports.nodes_listen()
+                self._is_settled.set()
+                await self._stopping.wait()
+                # Data that is lost anyway needs no new leaders.
+                if not self._spec.memory or len(runner.nodes) == 1:
+                    with contextlib.suppress(TimeoutError):
+                        await asyncio.wait_for(runner.stop(), TIMEOUT_S)
+        finally:
+            await runner.kill()
+
+    def _temporary_directory(self, resources: contextlib.ExitStack) -> str:
+        import shutil
+        import tempfile
+
+        path, owner = tempfile.mkdtemp(prefix="klamm-"), os.getpid()
+
+        def remove() -> None:
+            if os.getpid() == owner:  # a forked child exits, too
+                shutil.rmtree(path, ignore_errors=True)
+
+        resources.callback(weakref.finalize(self, remove))  # or when Python exits
+        return path
+
+
+def _completed(spec: ClusterSpec, *, as_processes: bool) -> ClusterSpec:
+    if spec.data_dir:  # the test may change its directory before it restarts a node
+        spec = spec._replace(data_dir=os.path.abspath(spec.data_dir))
+    if spec.brokers is None and spec.data_dir and nodes_in(spec.data_dir):  # as of `klamm start --brokers 1`
+        spec = spec._replace(brokers=1)
+    if spec.brokers is not None:
+        # Static voters can have other ports at each start, so copies of a directory can run side by side.
+        return spec._replace(settings={**_QUICK, **spec.settings}, features={KRAFT_VERSION: 0, **spec.features})
+    if as_processes and spec.data_dir and not spec.port and spec.secure is None:
+        # Port 0 of the listener, as with `klamm start --port 0`, is the port of the last start if that is free.
+        spec = spec._replace(settings={"listeners": f"PLAINTEXT://{DEFAULT_HOST}:0", **spec.settings})
+    return spec
+
+
+def _not_started(what: str, error: BaseException) -> ClusterError:
+    if isinstance(error, TimeoutError):
+        return ClusterError(f"{what} did not start within {TIMEOUT_S:.0f} s: most of the controllers must be running")
+    output = f"\n{error.output}" if isinstance(error, NodeEnded) else ""
+    return ClusterError(f"{what} did not start: {error_text(error)}{output}")

@@ -1,0 +1,91 @@
+"""Keeps klamm out of the file system of pyfakefs, which replaces that of the whole process for a test.
+
+A module that is imported meanwhile keeps the fake `os`, and pyfakefs unloads it afterwards, so that its classes would
+exist twice. A running broker imports much on first use. So all of klamm is loaded before, once, and only if pyfakefs is
+really used: being installed, it is imported by every run of pytest.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from functools import cache, wraps
+from importlib import import_module
+from typing import Any, Final
+
+_NOT_FOR_CLUSTERS: Final = ("klamm.cli", "klamm.kit", "klamm.proxy", "klamm.testing.plugin", "klamm.__main__")
+_LIBRARIES: Final = ("crc32c", "cramjam", "lz4.frame", "zstandard", "zlib", "regex", "jwt", "ctypes", "encodings.idna")
+"""Those that a running broker imports."""
+_REPLACED_NAMES: Final = frozenset({"os", "shutil", "fcntl", "Path"})
+
+
+def _patcher_class() -> Any:
+    return getattr(sys.modules.get("pyfakefs.fake_filesystem_unittest"), "Patcher", None)
+
+
+def is_in_use() -> bool:
+    """Whether a test has a fake file system now."""
+    return bool(getattr(_patcher_class(), "REF_COUNT", 0))
+
+
+@contextmanager
+def paused() -> Iterator[None]:
+    """The real file system, for all threads."""
+    patcher = _patcher_class().PATCHER if is_in_use() else None
+    if patcher is None or not getattr(patcher, "is_patching", True):
+        yield
+        return
+    patcher.pause()
+    try:
+        yield
+    finally:
+        patcher.resume()
+
+
+def prepare() -> None:
+    """Call it before klamm imports anything for a cluster."""
+    if (patcher_class := _patcher_class()) is not None:
+        _exempt_before_use(patcher_class)
+        if is_in_use():
+            _load_all()
+
+
+@cache
+def _exempt_before_use(patcher_class: Any) -> None:
+    set_up = patcher_class.setUp
+
+    @wraps(set_up)
+    def set_up_without_klamm(*arguments: object, **options: object) -> object:
+        if not is_in_use():
+            _exempt(patcher_class)
+        return set_up(*arguments, **options)
+
+    patcher_class.setUp = set_up_without_klamm
+
+
+@cache
+def _exempt(patcher_class: Any) -> None:
+    """A broker that runs in this process keeps its real files."""
+    _load_all()
+    own = [module for name, module in list(sys.modules.items()) if name.startswith("klamm.")]
+    patcher_class.SKIPMODULES.update(module for module in own if not _REPLACED_NAMES.isdisjoint(vars(module)))
+    patcher_class.clear_fs_cache()
+
+
+@cache
+def _load_all() -> None:
+    with paused():
+        _load("klamm")
+        for name in _LIBRARIES:
+            with suppress(ImportError):
+                import_module(name)
+
+
+def _load(package: str) -> None:
+    from pkgutil import iter_modules
+
+    for module in iter_modules(import_module(package).__path__, f"{package}."):
+        if module.name not in _NOT_FOR_CLUSTERS:
+            with suppress(ImportError, AssertionError):  # for another system, or for a library that is not installed
+                _load(module.name) if module.ispkg else import_module(module.name)

@@ -1,0 +1,34 @@
+"""A user's tests in a process that gevent has patched."""
+
+import asyncio
+import os
+
+import gevent
+import pytest
+from clients import use
+
+from klamm.testing import Cluster, ClusterError
+
+
+def test_the_fixture(klamm_cluster):
+    assert klamm_cluster.nodes[1].pid != os.getpid()
+    use(klamm_cluster)  # this client lets no greenlet run
+    ticks = []
+    ticker = gevent.spawn(ticks.append, "tick")
+    klamm_cluster.nodes[1].restart()
+    assert ticks and ticker.successful()
+    assert asyncio.run(asyncio.to_thread(klamm_cluster.topics)) == ["orders"]
+
+
+def test_not_in_this_process():
+    with pytest.raises(ClusterError, match="gevent"):
+        Cluster(process=False).start()
+
+
+def test_a_process_for_each_node():
+    with Cluster(process=True) as cluster:
+        pid = cluster.nodes[1].pid
+        cluster.create_topic("t")
+        cluster.nodes[1].kill()
+        cluster.nodes[1].start()
+        assert cluster.nodes[1].pid != pid and cluster.topics() == ["t"]
