@@ -7,11 +7,26 @@ import errno
 import os
 import socket
 import sys
+from contextlib import suppress
 
 import pytest
 
+from compat.harness.waiting import eventually
 from klamm.runtime.network import TcpNetwork
 from klamm.system import tcp
+
+ONLY_IPV4 = tcp.ExactHost("127.0.0.1")
+
+
+def has_ipv6() -> bool:
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        return False
+    return True
+
+
+needs_ipv6 = pytest.mark.skipif(not has_ipv6(), reason="this machine has no ::1")
 
 
 class Greeter(asyncio.Protocol):
@@ -80,7 +95,7 @@ async def test_a_protocol_is_notified_of_a_failed_accept(monkeypatch: pytest.Mon
     async def refuse(*arguments: object, **options: object) -> None:
         raise OSError(errno.EBADF, "gone")
 
-    [bound] = await tcp.bind("127.0.0.1", 0)
+    [bound] = await tcp.bind(ONLY_IPV4, 0)
     listening = tcp.TcpListening([bound], Lost)
     monkeypatch.setattr(asyncio.get_running_loop(), "connect_accepted_socket", refuse)
     await listening.serve()
@@ -102,7 +117,7 @@ async def test_a_wildcard_means_both_families_on_one_port(host: str) -> None:
 
 @pytest.mark.skipif(not hasattr(socket, "TCP_INFO"), reason="needs Linux")
 async def test_the_backlog_is_as_long_as_the_network_says() -> None:
-    [bound] = await tcp.bind("127.0.0.1", 0)
+    [bound] = await tcp.bind(ONLY_IPV4, 0)
     listening = tcp.TcpListening([bound], Greeter, 7)
     await listening.serve()
     facts = bound.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 32)
@@ -111,7 +126,7 @@ async def test_the_backlog_is_as_long_as_the_network_says() -> None:
 
 
 async def test_an_address_in_use_is_named() -> None:
-    [bound] = await tcp.bind("127.0.0.1", 0)
+    [bound] = await tcp.bind(ONLY_IPV4, 0)
     bound.listen()
     port = bound.getsockname()[1]
     with pytest.raises(OSError, match=f"127.0.0.1:{port}: address already in use"):
@@ -120,7 +135,7 @@ async def test_an_address_in_use_is_named() -> None:
 
 
 async def test_a_port_taken_after_the_bind_is_named() -> None:
-    [first] = await tcp.bind("127.0.0.1", 0)
+    [first] = await tcp.bind(ONLY_IPV4, 0)
     port = first.getsockname()[1]
     second = await TcpNetwork().listen(Greeter, "127.0.0.1", port, is_serving=False)
     first.listen()
@@ -158,3 +173,125 @@ def test_small_responses_are_sent_at_once_by_asyncio() -> None:
     with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
         runner.run(connect())
     assert found == [True]
+
+
+# -- localhost --
+
+
+def hosts_of(sockets):
+    """Closes them."""
+    hosts, ports = zip(*(bound.getsockname()[:2] for bound in sockets), strict=True)
+    for bound in sockets:
+        bound.close()
+    assert len(set(ports)) == 1
+    return hosts
+
+
+@needs_ipv6
+@pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
+async def test_the_loopback_has_both_families_and_nothing_else(host):
+    assert hosts_of(await tcp.bind(host, 0)) == ("127.0.0.1", "::1")
+
+
+def fail_on_ipv6(monkeypatch, *codes):
+    """The next attempts to bind ::1 get these errors."""
+    bound, left = tcp._bound, list(codes)
+
+    def failing(family, *more):
+        if family == socket.AF_INET6 and left:
+            raise OSError(left.pop(0), "planted")
+        return bound(family, *more)
+
+    monkeypatch.setattr(tcp, "_bound", failing)
+
+
+@pytest.mark.parametrize("code", [errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL])
+async def test_a_machine_without_ipv6_is_no_error(code, monkeypatch, caplog):
+    fail_on_ipv6(monkeypatch, code)
+    assert hosts_of(await tcp.bind("127.0.0.1", 0)) == ("127.0.0.1",) and not caplog.text
+
+
+@needs_ipv6
+async def test_a_free_port_is_free_on_both(monkeypatch, caplog):
+    fail_on_ipv6(monkeypatch, errno.EADDRINUSE, errno.EADDRINUSE)
+    assert hosts_of(await tcp.bind("127.0.0.1", 0)) == ("127.0.0.1", "::1") and not caplog.text
+
+
+@needs_ipv6
+@pytest.mark.parametrize("is_taken_first", [True, False])
+async def test_another_program_on_ipv6_is_named_and_ipv4_is_served(is_taken_first, caplog):
+    own, other = await tcp.bind("127.0.0.1", 0)
+    port = own.getsockname()[1]
+    own.close()
+    with other:
+        if is_taken_first:
+            other.listen()
+        listening = await TcpNetwork().listen(Greeter, "127.0.0.1", port, is_serving=False)
+        other.listen()
+        await listening.serve()
+        reader, writer = await greeted(port)
+        assert await reader.readexactly(5) == b"hello"
+        assert caplog.text.count(f"another program has [::1]:{port}") == 1
+        writer.close()
+        await listening.close()
+
+
+# -- an event loop that cannot watch sockets, as on Windows --
+
+
+@pytest.fixture
+async def without_readers(monkeypatch):
+    def refuse(*_):
+        raise NotImplementedError
+
+    monkeypatch.setattr(asyncio.get_running_loop(), "add_reader", refuse)
+
+
+async def test_a_task_accepts_pauses_resumes_and_ends(without_readers):
+    tasks, made = asyncio.all_tasks(), []
+    listening = await TcpNetwork().listen(lambda: made.append(1) or Greeter(), "127.0.0.1", 0)
+    clients = [await greeted(listening.port) for _ in range(3)]
+    assert [await reader.readexactly(5) for reader, _ in clients] == [b"hello"] * 3
+    for _ in range(2):
+        listening.pause()
+        count, waiting = len(made), [await greeted(listening.port) for _ in range(2)]
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(waiting[0][0].readexactly(1), 0.02)
+        assert len(made) == count
+        listening.resume()
+        assert [await reader.readexactly(5) for reader, _ in waiting] == [b"hello"] * 2
+        clients += waiting
+    listening.pause()
+    clients += [await greeted(listening.port) for _ in range(2)]
+    await listening.close()
+    for reader, _ in clients[-2:]:  # the one that the task holds, and one in the backlog
+        with suppress(ConnectionResetError):
+            assert await reader.read() == b""
+    assert asyncio.all_tasks() == tasks and len(made) == 7
+    with pytest.raises(ConnectionRefusedError):
+        await greeted(listening.port)
+    for _, writer in clients:
+        writer.close()
+
+
+async def test_the_task_outlives_errors(without_readers, monkeypatch):
+    loop, reported = asyncio.get_running_loop(), []
+    loop.set_exception_handler(lambda _, context: reported.append(context["exception"]))
+    accept, failures = loop.sock_accept, [OSError(errno.ECONNABORTED, "aborted"), OSError(errno.EMFILE, "too many")]
+    factories = iter([lambda: 1 / 0, Greeter])
+
+    async def failing(listening):
+        if failures:
+            raise failures.pop()
+        return await accept(listening)
+
+    monkeypatch.setattr(loop, "sock_accept", failing)
+    monkeypatch.setattr(tcp, "_RETRY_S", 0.001)
+    listening = await TcpNetwork().listen(lambda: next(factories)(), ONLY_IPV4, 0)
+    (first, first_writer), (second, second_writer) = await greeted(listening.port), await greeted(listening.port)
+    assert await asyncio.wait_for(second.readexactly(5), 10) == b"hello" and await first.read() == b""
+    await eventually(lambda: reported)
+    assert [type(error) for error in reported] == [ZeroDivisionError]
+    first_writer.close()
+    second_writer.close()
+    await listening.close()
