@@ -14,6 +14,7 @@ import sys
 from collections.abc import Mapping
 from typing import Any, Final
 
+from klamm.log.disk.disk import RealDisk
 from klamm.server.config.values import ConfigError
 
 log = logging.getLogger(__name__)
@@ -73,7 +74,7 @@ def write_ready(path: str, ready: Mapping[str, Any]) -> None:
     temporary = f"{target}.{os.getpid()}.tmp"
     with open(temporary, "w", encoding="utf-8") as file:
         file.write(text)
-    os.replace(temporary, target)
+    RealDisk().rename(temporary, target)  # on Windows it waits for a program that is reading the last one
 
 
 def _output_to(path: str) -> int | None:

@@ -9,13 +9,14 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.metadata_records import BeginTransactionRecord, EndTransactionRecord
 from klamm.kproto.schema import Message
-from klamm.log.disk.log_dir import TooManyOpenFiles
+from klamm.log.disk.log_dir import FileInUse, TryLater
 from klamm.log.log_config import INT64_MAX, LogConfig
 from klamm.log.partition import validation
 from klamm.metadata.raft import election_state
@@ -91,6 +92,8 @@ class MetadataLog:
         self._role_callbacks: list[Callable[[Became], None]] = []
         self._effects: deque[Effect] = deque()
         self._is_performing = False
+        self._is_waiting = False
+        """The first effect has met a file in use. The others depend on it, so all wait, as for a slow disk."""
         self._is_sync_wanted = False
         self._is_closed = False
         self._timer: Timer | None = None
@@ -159,12 +162,23 @@ class MetadataLog:
         except RaftError as error:
             self.fail(str(error))
             raise KafkaError(errors.UNKNOWN_SERVER_ERROR, str(error)) from error
-        if self._is_performing:
-            return
+        if not self._is_performing and not self._is_waiting:
+            self._perform_all()
+
+    def _perform_all(self) -> None:
         self._is_performing = True
         try:
             while self._effects:
-                self._perform(self._effects.popleft())
+                effect = self._effects.popleft()
+                try:
+                    if self.log.truncation.cuts:
+                        self.log.truncation.settle()
+                    self._perform(effect)
+                except FileInUse:
+                    self._effects.appendleft(effect)
+                    self._is_waiting = True
+                    self.log.log_dir.try_later(self._resume)
+                    return
         except KafkaError as error:
             self._is_performing = False
             self._effects.clear()  # they depend on the failed effect
@@ -174,6 +188,13 @@ class MetadataLog:
         finally:
             self._is_performing = False
         self._set_timer()
+
+    def _resume(self) -> None:
+        self._is_waiting = False
+        if not self._is_closed:
+            with suppress(KafkaError):  # `_cannot_write` has dealt with it
+                self._perform_all()
+                self.sync_soon()
 
     def _set_timer(self) -> None:
         """Step with a Tick at the core's deadline."""
@@ -232,7 +253,7 @@ class MetadataLog:
 
     def _sync(self) -> None:
         self._is_sync_wanted = False
-        if self._is_closed or self.log.is_offline:
+        if self._is_closed or self.log.is_offline or self._is_waiting:
             return
         end_offset, truncations = self.log.next_offset, self.raft.truncations
 
@@ -245,7 +266,7 @@ class MetadataLog:
         self.log.flush().then(done)
 
     def _cannot_write(self, error: Exception) -> None:
-        if isinstance(error, TooManyOpenFiles):
+        if isinstance(error, TryLater):
             # The log directory stays online, but the log now lacks records that the core counts: the node must stop.
             self.fail(f"cannot write the metadata log: {error.message}")
         if self.raft.role is Role.LEADER and not self._is_closed:

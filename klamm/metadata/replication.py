@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from klamm.client.channel import Channel, Channels
@@ -16,6 +17,7 @@ from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsRe
 from klamm.kproto.messages.fetch_snapshot import FetchSnapshotRequest, FetchSnapshotResponse
 from klamm.kproto.messages.update_raft_voter import UpdateRaftVoterRequest
 from klamm.kproto.schema import Message, RecordBytes
+from klamm.log.disk.log_dir import FileInUse
 from klamm.metadata.features import KRAFT_VERSION, VersionRange
 from klamm.metadata.raft import messages as m
 from klamm.metadata.raft import wire
@@ -214,9 +216,11 @@ class MetadataReplication:
         if self._log.has_pending_writes:
             self._log.log_dir.writer.drain()  # batches that it appended as leader
         if not effect.is_full:
-            self._log.truncate_to(effect.offset)
+            with suppress(FileInUse):  # the files are cut before the next effect
+                self._log.truncate_to(effect.offset)
             return
-        self._log.truncate_fully(effect.offset)
+        with suppress(FileInUse):
+            self._log.truncate_fully(effect.offset)
         loaded, self._loaded = self._loaded, None
         assert loaded is not None and loaded[0].offset == effect.offset
         self._replaced(*loaded)
@@ -230,13 +234,13 @@ class MetadataReplication:
                 self._close_part()
                 disk.remove(path + _PART_SUFFIX)
                 self._part = disk.open(path + _PART_SUFFIX, create=True)
-            assert self._part is not None
-            self._part.pwrite(effect.data, effect.position)
-            if not effect.is_last:
-                return
-            self._part.fsync()
-            size_bytes = self._part.size()
-            self._close_part()
+            if self._part is not None:  # otherwise this is repeated, as the file was in use
+                self._part.pwrite(effect.data, effect.position)
+                if not effect.is_last:
+                    return
+                self._part.fsync()
+                self._close_part()
+            size_bytes = disk.size(path + _PART_SUFFIX)
             content = decode_snapshot(disk.read(path + _PART_SUFFIX), path)
             disk.rename(path + _PART_SUFFIX, path)
             disk.fsync_directory(self._log.directory)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from klamm.kproto import records
 from klamm.kproto.control_records import SnapshotHeaderRecord
+from klamm.log.disk.disk import remove_unless_busy
 from klamm.metadata.image.snapshot_records import image_records
 from klamm.metadata.raft.log_index import OffsetAndEpoch
 from klamm.metadata.snapshot_file import encode_snapshot, file_name, find_snapshots
@@ -125,9 +126,11 @@ class Snapshots:
         kept = find_snapshots(disk, log.directory)
         total = log.size_bytes + sum(disk.size(self._path(snapshot_id)) for snapshot_id in kept)
         while len(kept) > 1 and (0 <= self._settings.retention_bytes < total or self._is_old(kept[0])):
-            path = self._path(kept.pop(0))
+            path = self._path(kept[0])
             total -= disk.size(path)
-            disk.remove(path)
+            if not remove_unless_busy(disk, path):
+                break  # the next cleaning removes it
+            del kept[0]
         if kept and kept[0].offset > log.log_start_offset:
             before = log.size_bytes
             log.increment_log_start_offset(min(kept[0].offset, log.high_watermark))

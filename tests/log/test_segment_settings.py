@@ -93,7 +93,7 @@ def test_an_index_may_go_while_its_segment_is_deleted(lab: Any, monkeypatch: pyt
     """The flusher removes the index again if its segment was deleted."""
     rename = lab.disk.rename
 
-    def rename_late(source: str, target: str) -> None:
+    def rename_late(source: str, target: str, *, wait: bool = True) -> None:
         if source.endswith(".index"):
             lab.disk.remove(source)
         rename(source, target)

@@ -1,4 +1,4 @@
-"""Simulate logs on a disk that fails: python -m tests.sim.log [--rounds 1000] [--seed 1] [--plant NAME].
+"""Simulate logs on a disk that fails: python -m tests.sim.log [--rounds 1000] [--seed 1] [--busy] [--plant NAME].
 
 A round is one life of the node, which ends in a crash or a stop, and the check after it. A seed has up to five.
 """
@@ -12,6 +12,7 @@ import time
 from collections import Counter
 from contextlib import nullcontext
 
+from tests.sim.log_busy import BusyCompactingWorld, BusyWorld
 from tests.sim.log_compaction import CompactingWorld
 from tests.sim.log_ledger import Violation
 from tests.sim.log_plants import PLANTS
@@ -26,9 +27,10 @@ class Failed(Exception):
     """A seed that does not pass."""
 
 
-def run_seed(seed: int) -> Counter[str]:
+def run_seed(seed: int, is_busy: bool = False) -> Counter[str]:
     """All lives of one seed; what happened in them. Raises Failed."""
-    world = CompactingWorld(seed) if seed % COMPACTING_EVERY == 0 else World(seed)
+    plain, compacting = (BusyWorld, BusyCompactingWorld) if is_busy else (World, CompactingWorld)
+    world = compacting(seed) if seed % COMPACTING_EVERY == 0 else plain(seed)
     try:
         world.run(LIVES_PER_SEED)
     except Violation as violation:
@@ -38,12 +40,12 @@ def run_seed(seed: int) -> Counter[str]:
     return world.counts
 
 
-def run_rounds(rounds: int, first_seed: int) -> Counter[str]:
+def run_rounds(rounds: int, first_seed: int, is_busy: bool = False) -> Counter[str]:
     """As many seeds as make up `rounds`. Raises Failed."""
     counts: Counter[str] = Counter()
     seed = first_seed
     while counts["rounds"] < rounds:
-        counts += run_seed(seed)
+        counts += run_seed(seed, is_busy)
         seed += 1
     return counts
 
@@ -52,16 +54,18 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.sim.log", description=__doc__)
     parser.add_argument("--rounds", type=int, default=1000)
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--busy", action="store_true", help="on a disk that neither renames nor removes open files")
     parser.add_argument("--plant", choices=sorted(PLANTS), help="break the log on purpose: it must be found out")
     options = parser.parse_args()
     logging.disable(logging.CRITICAL)
     began = time.monotonic()
     with PLANTS[options.plant]() if options.plant else nullcontext():
         try:
-            counts = run_rounds(options.rounds, options.seed)
+            counts = run_rounds(options.rounds, options.seed, options.busy)
         except Failed as failed:
             print(f"FAILED: {failed}")
-            print(f"again: python -m tests.sim.log --seed {str(failed).split()[1].rstrip(',')} --rounds 1")
+            seed = str(failed).split()[1].rstrip(",")
+            print(f"again: python -m tests.sim.log --seed {seed} --rounds 1{' --busy' * options.busy}")
             if failed.__cause__ is not None:
                 raise
             return 1

@@ -45,6 +45,8 @@ class Ledger:
         self.entries: list[Entry] = []
         self._deleted: list[Entry] = []
         self._cut: list[Entry] = []
+        self.is_cut_given_up = False
+        """The node has stopped while a file of a truncation was in use."""
         self._cut_log: PartitionLog | None = None
         self.flushed_end = 0
         self.cut_ends: list[int] = []
@@ -78,7 +80,7 @@ class Ledger:
         before = self.entries
         self.entries = [entry for entry in before if entry.next_offset <= offset]
         self._cut = [*self._maybe_there(), *before[len(self.entries) :]]
-        self._cut_log = log
+        self._cut_log, self.is_cut_given_up = log, False
         end_offset = self.end_offset
         self.cut_ends.append(end_offset)
         try:
@@ -92,7 +94,8 @@ class Ledger:
     def _maybe_there(self) -> list[Entry]:
         """What was cut from a log whose files are not cut yet, or never were as the disk has failed."""
         log = self._cut_log
-        return self._cut if log is not None and (log.truncation.cuts or log.log_dir.failure is not None) else []
+        is_uncut = log is not None and (log.truncation.cuts or log.log_dir.failure is not None or self.is_cut_given_up)
+        return self._cut if is_uncut else []
 
     # -- after a restart --
 
@@ -134,7 +137,7 @@ class Ledger:
         return batches
 
     def _survived(self, batches: list[bytes], start: int, end: int) -> None:
-        known = {entry.data: entry for entry in (*self._maybe_there(), *self.entries)}
+        known = {entry.data: entry for entry in (*self._deleted, *self._maybe_there(), *self.entries)}
         self._cut_log = None
         kept = []
         for data in batches:
@@ -153,6 +156,7 @@ class Ledger:
                 self.fail(f"the batch at {entry.base_offset} is lost, all below {self.flushed_end} was flushed")
         below = [entry for entry in self.entries if entry.base_offset not in there]
         # What was deleted has left its traces in producers and transactions.
+        self._deleted = [entry for entry in self._deleted if entry not in kept]
         self._deleted += [entry for entry in below if entry.next_offset <= max(start, self.start_max)]
         self.entries = kept
 

@@ -10,6 +10,7 @@ import errno
 import random
 from collections import Counter, deque
 from collections.abc import Hashable
+from itertools import pairwise
 from typing import Any
 
 from klamm.kproto import errors, records
@@ -19,6 +20,7 @@ from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk_faults import Fault, PowerCut
 from klamm.log.disk.faulty_disk import FaultyDisk
+from klamm.log.disk.log_dir import CLEAN_SHUTDOWN, FileInUse
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import partition_log, validation
 from klamm.log.partition.partition_log import PartitionLog
@@ -171,9 +173,12 @@ class World:
         self.writer.close()
         self.flusher.close()
         was_synced = {topic: log for topic in self.configs if (log := self.dirs.get(topic, 0)) is not None}
+        for topic, log in was_synced.items():
+            self.ledgers[topic].is_cut_given_up = bool(log.truncation.cuts)
         self.dirs.close()
         for topic, log in was_synced.items():
-            if log.log_dir.failure is None:
+            if log.log_dir.failure is None and self.disk.exists(f"{log.log_dir.path}/{CLEAN_SHUTDOWN}"):
+                self.ledgers[topic].is_cut_given_up = False
                 self.ledgers[topic].flushed(log.log_end_offset)
 
     def _start(self) -> None:
@@ -195,7 +200,7 @@ class World:
         for directory in self.dirs.directories:
             stored = directory.read_checkpoint(checkpoint.RECOVERY_POINT)
             points |= {topic: offset for (topic, _), offset in stored.items()}
-        self.dirs.load(lambda topic: self.configs[topic])
+        self._load()
         for topic, ledger in self.ledgers.items():
             log = self.dirs.get(topic, 0)
             ledger.check_restarted(log, points.get(topic, 0))
@@ -205,6 +210,9 @@ class World:
             ledger.restarted_end = log.log_end_offset
             ledger.check_facts(log, self.rng)
             self._begin_epoch(topic)  # a leader begins a new epoch after a restart
+
+    def _load(self) -> None:
+        self.dirs.load(lambda topic: self.configs[topic])
 
     def _plan_fault(self) -> None:
         rng, disk = self.rng, self.disk
@@ -243,9 +251,12 @@ class World:
         try:
             action(topic, log, ledger)
         except KafkaError as error:
-            if error.code != errors.KAFKA_STORAGE_ERROR or log.log_dir.failure is None:
+            if isinstance(error, FileInUse):
+                self.counts["requests that met a file in use"] += 1
+            elif error.code != errors.KAFKA_STORAGE_ERROR or log.log_dir.failure is None:
                 raise
-            self.counts["directories failed"] += 1
+            else:
+                self.counts["directories failed"] += 1
         self._check_bounds(topic, log, ledger)
 
     def _check_bounds(self, topic: str, log: PartitionLog, ledger: Ledger) -> None:
@@ -397,10 +408,7 @@ class World:
         if luck < 0.3:
             self.clock.advance(rng.choice((1, 500, 5000)))
         elif luck < 0.5:
-            try:
-                self.dirs.check_retention(self.clock.time_ms())
-            finally:
-                self._note_starts()
+            self._check_retention()
             for name, other in self.ledgers.items():
                 if (its_log := self.dirs.get(name, 0)) is not None:
                     self._check_size(its_log, other)
@@ -409,11 +417,19 @@ class World:
         elif log.active_segment.size:
             self._roll(log)
 
-    def _note_starts(self) -> None:
-        """A deletion that fails or is interrupted by a power cut may have removed segments."""
-        for topic, ledger in self.ledgers.items():
-            if (log := self.dirs.get(topic, 0)) is not None:
-                ledger.start_max = max(ledger.start_max, log.log_start_offset, log.segments[0].base_offset)
+    def _check_retention(self) -> None:
+        """A deletion that fails or is interrupted by a power cut may have removed segments that the log still has."""
+        is_interrupted = True
+        try:
+            self.dirs.check_retention(self.clock.time_ms())
+            is_interrupted = False
+        finally:
+            for topic, ledger in self.ledgers.items():
+                if (log := self.dirs.get(topic, 0)) is not None:
+                    is_unsure = is_interrupted or log.is_offline
+                    ledger.start_max = max(
+                        ledger.start_max, _start_after_retention(log) if is_unsure else log.log_start_offset
+                    )
 
     def _check_size(self, log: PartitionLog, ledger: Ledger) -> None:
         """Retention by size was just enforced, also if jobs other than a truncation are running."""
@@ -434,7 +450,10 @@ class World:
             return
         offset = self.rng.randrange(max(log.log_start_offset, log.log_end_offset - 12), log.log_end_offset + 1)
         with ledger.truncating(log, offset):
-            is_cut = log.truncate_to(offset, wait=self.rng.random() < 0.5)
+            try:
+                is_cut = log.truncate_to(offset, wait=self.rng.random() < 0.5)
+            except FileInUse:  # the files are cut later
+                is_cut = True
         if is_cut:
             self.counts["truncations"] += 1
             if self.rng.random() < 0.5:
@@ -459,6 +478,16 @@ class World:
         assert appended is not None
         self._wait_for_sync(log, ledger, appended.written, appended.last_offset + 1)
         self.counts["follower appends"] += 1
+
+
+def _start_after_retention(log: PartitionLog) -> int:
+    """The log start offset if all segments are deleted that `retention.bytes` allows to."""
+    start, excess = log.log_start_offset, log.size_bytes - log.config.retention_bytes
+    for segment, following in pairwise(log.segments):
+        excess -= segment.size
+        if log.config.retention_bytes >= 0 and excess >= 0 and following.base_offset <= log.high_watermark:
+            start = max(start, following.base_offset)
+    return start
 
 
 _WEIGHTS = (60, 16, 6, 5, 6, 6, 2)

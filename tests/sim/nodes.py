@@ -64,6 +64,7 @@ class World:
         more_settings: Mapping[str, str] | None = None,
         *,
         is_traced: bool = False,
+        is_busy: bool = False,
     ) -> None:
         draw = self.random = random.Random(seed)
         self.seed = seed
@@ -82,6 +83,9 @@ class World:
         settings["controller.quorum.election.backoff.max.ms"] = str(election_ms)
         self.cluster = self._new_cluster({**settings, **(more_settings or {})})
         self.cluster.is_traced = is_traced
+        self._is_busy = is_busy
+        for machine in self.cluster.machines.values():
+            machine.disk.keeps_open_names = is_busy
         self.history = History()
         self.watch = Watch(self.cluster)
         self.cluster.controller_id = lambda: self.watch.controller_id() or 1 + seed % len(self.layout)
@@ -123,6 +127,8 @@ class World:
         until_ms = cluster.loop.now_ms + self.chaos_ms
         plan = sim_faults.plan(self.random, list(cluster.machines), names, kinds, until_ms)
         running = asyncio.ensure_future(self.faults.run(plan))
+        if self._is_busy:
+            self._tasks.append(asyncio.ensure_future(self.faults.hold_files(random.Random(self.seed), until_ms)))
         await self._watch_until(until_ms)
         running.cancel()
         await self._heal()
@@ -228,6 +234,8 @@ class World:
         await self._within(SETTLED_MS, "metadata is not what was answered", self._guarded(self._judge_metadata(judge)))
         self.watch.compare_metadata()
         self.watch.compare_replicas()
+        if self._is_busy:
+            self.history.counts["refusals"] += sum(each.disk.refusals for each in self.cluster.machines.values())
         self.history.counts["snapshots of the metadata fetched"] += self.watch.snapshots_fetched
         self._check()
 
@@ -318,13 +326,14 @@ def run(
     more_settings: Mapping[str, str] | None = None,
     *,
     is_traced: bool = False,
+    is_busy: bool = False,
 ) -> World:
     """One history; without a layout, that of an odd seed has restarts. Raises Violation."""
     was_enabled = gc.isenabled()
     gc.disable()  # when what is collected must not follow from what ran before
     try:
         kind = RestartWorld if layout is None and seed % 2 else World
-        world = kind(seed, layout, more_settings, is_traced=is_traced)
+        world = kind(seed, layout, more_settings, is_traced=is_traced, is_busy=is_busy)
         world.run()
         return world
     finally:
@@ -352,6 +361,7 @@ def main() -> int:
     parser.add_argument("--layout", choices=LAYOUTS, help="these nodes, whatever the seed says")
     parser.add_argument("--plant", choices=sorted(PLANTS), help="break the nodes on purpose: it must be found out")
     parser.add_argument("--snapshots", action="store_true", help="snapshots of the metadata all the time")
+    parser.add_argument("--busy", action="store_true", help="disks that neither rename nor remove open files")
     parser.add_argument("--trace", action="store_true", help="print what happens, and what the nodes log")
     options = parser.parse_args()
     logging.basicConfig(format="%(name)s %(message)s", level=logging.INFO if options.trace else logging.CRITICAL + 1)
@@ -372,7 +382,7 @@ def _run_all(options: argparse.Namespace) -> int:
     for seed in range(options.first, options.first + options.seeds):
         try:
             settings = SNAPSHOTS if options.snapshots else {}
-            world = run(seed, LAYOUTS.get(options.layout), settings, is_traced=options.trace)
+            world = run(seed, LAYOUTS.get(options.layout), settings, is_traced=options.trace, is_busy=options.busy)
         except Exception as error:
             failed += 1
             print(f"seed {seed}: {type(error).__name__}: {error}", flush=True)

@@ -66,6 +66,20 @@ class Faults:
             self.history.counts[f"fault: {fault.kind}"] += 1
             self._tasks.append(asyncio.ensure_future(self._carry_out(fault, machine)))
 
+    async def hold_files(self, draw: random.Random, until_ms: float) -> None:
+        """Other programs open files of running nodes, each for up to two seconds."""
+        while self.cluster.loop.now_ms < until_ms:
+            await asyncio.sleep(0.03)
+            machine = draw.choice(list(self.cluster.machines.values()))
+            if machine.is_serving and machine.node is not None and not machine.is_disk_failed:
+                path = draw.choice(machine.config.log_dirs)
+                while machine.disk.is_directory(path) and (names := machine.disk.list_directory(path)):
+                    folders = [name for name in names if machine.disk.is_directory(f"{path}/{name}")]
+                    path += "/" + draw.choice(names + folders * 3)
+                if not machine.disk.is_directory(path) and machine.disk.exists(path):
+                    self.cluster.note("held", machine.name, path)
+                    self.cluster.loop.call_later(draw.uniform(0, 2), machine.disk.open(path).close)
+
     async def _carry_out(self, fault: Fault, machine: Machine) -> None:
         kind, lasts_s = fault.kind, fault.lasts_ms / 1000
         if kind == FREEZE:

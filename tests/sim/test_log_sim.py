@@ -44,6 +44,13 @@ def test_rounds(share: int) -> None:
     assert counts["appends"] > 300 and counts["flushes"] > 20
 
 
+def test_a_disk_that_keeps_the_names_of_open_files() -> None:
+    counts = run_rounds(200, SEED, is_busy=True)
+    wanted = ("refusals", "files held", "views held", "deletions", "creations postponed", "passes", "truncations",
+              "retention by size", "caught up")  # fmt: skip
+    assert [what for what in wanted if not counts[what]] == []
+
+
 def test_seeds_that_found_something() -> None:
     seeds = tomllib.loads((Path(__file__).parent / "seeds.toml").read_text())["log"]
     for seed in seeds:

@@ -55,6 +55,13 @@ def _quiet() -> Iterator[None]:
     logger.propagate = True
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [2, 4])
+def test_disks_that_keep_the_names_of_open_files(seed: int) -> None:
+    world = nodes.run(seed, nodes.LAYOUTS["3"], nodes.SNAPSHOTS, is_busy=True)
+    assert world.history.counts["refusals"] > 0
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("part", range(PARTS))
 def test_fresh_seeds(part: int) -> None:

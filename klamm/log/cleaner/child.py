@@ -12,6 +12,7 @@ import pickle
 import subprocess
 import sys
 from collections.abc import Callable, Generator
+from contextlib import suppress
 from pathlib import PurePath
 from typing import IO, Any, Final, NamedTuple
 
@@ -86,8 +87,8 @@ class CleanerChild:
         finally:
             if not isinstance(cleaned, _End):
                 self.close()
-                for segment in plan.segments:
-                    remove_cleaned(RealDisk(), plan.directory, segment.base_offset)
+                with suppress(OSError):  # the partition was deleted, or the next pass removes them
+                    remove_cleaned(RealDisk(), plan.directory)
 
     def _start(self) -> subprocess.Popen[bytes]:
         path = os.pathsep.join([_ROOT, *filter(None, [os.environ.get("PYTHONPATH")])])

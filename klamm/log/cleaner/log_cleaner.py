@@ -22,6 +22,8 @@ from klamm.log.cleaner.offset_map import OffsetMap
 from klamm.log.cleaner.plan import CleanerSettings, Dirtiness, planning
 from klamm.log.cleaner.throttle import Throttle
 from klamm.log.disk import checkpoint
+from klamm.log.disk.disk import is_busy
+from klamm.log.disk.log_dir import RETRY_MS
 from klamm.log.log_config import INT64_MAX
 from klamm.log.partition import swap
 from klamm.runtime.io_thread import InlineIo
@@ -42,6 +44,8 @@ _logger = logging.getLogger(__name__)
 
 CHILD_FROM_BYTES: Final = 2 << 20
 """A smaller pass runs on the cleaner thread: a child process takes longer to start."""
+_SWAP_ATTEMPTS: Final = 20
+"""If a file stays in use for so many attempts, the pass ends, and a later one repeats its work."""
 
 
 class CleaningAborted(Exception):
@@ -314,6 +318,7 @@ class LogCleaner:
     ) -> Generator[CleanedGroup, None, None]:
         """Run the pass in this process or in a child. On the cleaner thread."""
         planned, now_ms = make(), self._clock.monotonic_ms
+        swap.remove_cleaned(cleaning.log.log_dir.disk, planned.directory)  # those that were in use
         if self._new_child is not None and sum(segment.size for segment in planned.segments) >= CHILD_FROM_BYTES:
             worker.child = worker.child or self._new_child()
             cleaning.run = worker.child.run(planned, self.settings, spend, now_ms)
@@ -332,24 +337,37 @@ class LogCleaner:
         if error is not None or cleaning.group is None:
             self._ended(worker, cleaning, error)
         else:
-            # The flusher must finish its writes to the old segments before they are renamed.
-            cleaning.log.jobs.submit(_no_work, lambda _: self._put_in_place(worker, cleaning))
+            self._swap(worker, cleaning, _SWAP_ATTEMPTS)
 
-    def _put_in_place(self, worker: Worker, cleaning: Cleaning) -> None:
+    def _swap(self, worker: Worker, cleaning: Cleaning, attempts: int) -> None:
+        # The flusher must finish its writes to the old segments before they are renamed.
+        cleaning.log.jobs.submit(_no_work, lambda _: self._put_in_place(worker, cleaning, attempts))
+
+    def _swap_again(self, worker: Worker, cleaning: Cleaning, attempts: int) -> None:
+        if worker.is_stopped:  # the node may have released its directories
+            self._ended(worker, cleaning, CleaningAborted())
+        else:
+            self._swap(worker, cleaning, attempts)
+
+    def _put_in_place(self, worker: Worker, cleaning: Cleaning, attempts: int) -> None:
         """Replace the original segments by the cleaned one, if they have not changed."""
         group, log = cleaning.group, cleaning.log
         assert group is not None
         if cleaning.is_aborted or not self._is_valid(cleaning):
-            disk, directory, base_offset = log.log_dir.disk, log.directory, group.base_offset
-            self._on_thread(worker, lambda: swap.remove_cleaned(disk, directory, base_offset))
+            self._on_thread(worker, partial(swap.remove_cleaned, log.log_dir.disk, log.directory))
             self._ended(worker, cleaning, CleaningAborted())
             return
-        old = [cleaning.segments.pop(planned.base_offset)[0] for planned in group.replaced]
+        old = [cleaning.segments[planned.base_offset][0] for planned in group.replaced]
         try:
             deleted = swap.swap_in(log, group.base_offset, group.size, group.suffixes, old)
         except OSError as error:
-            self._ended(worker, cleaning, error)
+            if is_busy(error) and attempts > 1:
+                self._clock.call_later(RETRY_MS, lambda: self._swap_again(worker, cleaning, attempts - 1))
+            else:
+                self._ended(worker, cleaning, error)
             return
+        for segment in old:
+            del cleaning.segments[segment.base_offset]
         log.log_dir.delete_later(deleted, log.config.file_delete_delay_ms)
         self._clock.call_soon(lambda: self._advance(worker, cleaning))
 

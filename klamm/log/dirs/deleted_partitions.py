@@ -1,14 +1,18 @@
 """Work that is left from deleted partitions, and must finish before new ones with the same names are created.
 
 Checkpoints may still have the offsets of a deleted partition, and after a crash they would be applied to the new one.
-Syncs may still run, on the path that the new partition gets.
+Syncs may still run, on the path that the new partition gets. And a drive of Windows does not rename the directory while
+any program has a file in it open.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from klamm.log.disk.disk import is_busy
+from klamm.log.disk.log_dir import FileInUse
 from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
@@ -29,6 +33,8 @@ class DeletedPartitions:
         self._writes: dict[LogDir, Reply[None]] = {}
         self._busy: dict[TopicPartition, list[PartitionLog]] = {}
         """Deleted logs with running jobs. A partition that moves has two logs. See `_path_key`."""
+        self._renames: dict[LogDir, dict[TopicPartition, list[Callable[[], None]]]] = {}
+        """Those of directories in use, by `_path_key`."""
 
     def add(self, log: PartitionLog) -> None:
         """Add a deleted log."""
@@ -36,6 +42,42 @@ class DeletedPartitions:
         self.note_stale(log.log_dir, (key,))
         if log.jobs.running or log.has_pending_writes:
             self._busy.setdefault(_path_key(key), []).append(log)
+
+    def retire(self, directory: LogDir, key: TopicPartition, rename: Callable[[], None]) -> None:
+        """Call `rename` until it has moved a partition's directory away. Raises OSError if the disk fails."""
+        try:
+            rename()
+        except OSError as error:
+            if not is_busy(error):
+                raise
+            if directory not in self._renames:
+                self._renames[directory] = {}
+                directory.try_later(lambda: self._keep_renaming(directory))
+            self._renames[directory].setdefault(_path_key(key), []).append(rename)
+
+    def _keep_renaming(self, directory: LogDir) -> None:
+        self.rename_now(directory)
+        if self._renames[directory]:
+            directory.try_later(lambda: self._keep_renaming(directory))
+        else:
+            del self._renames[directory]
+
+    def rename_now(self, directory: LogDir) -> None:
+        """Try the renames that were refused."""
+        for key in list(self._renames.get(directory, ())):
+            try:
+                self._rename(directory, key)
+            except OSError as error:
+                directory.fail(error)
+
+    def _rename(self, directory: LogDir, key: TopicPartition) -> None:
+        of_directory = self._renames.get(directory, {})
+        renames = of_directory.get(_path_key(key), [])
+        while renames:
+            with suppress(FileNotFoundError):  # the user has removed it
+                renames[0]()
+            del renames[0]
+        of_directory.pop(_path_key(key), None)
 
     def note_stale(self, directory: LogDir, keys: Iterable[TopicPartition]) -> None:
         """Add partitions that are in the checkpoints of a directory, but not in the directory."""
@@ -45,7 +87,10 @@ class DeletedPartitions:
             self._write(directory)
 
     def settling(self, key: TopicPartition) -> Reply[None] | None:
-        """What a new partition of that name has to wait for; None for nothing. Call this again when it is done."""
+        """What a new partition of that name has to wait for; None for nothing. Call this again when it is done.
+
+        It ends with a FileInUse if the partition has to be created later.
+        """
         for busy in self._busy.get(_path_key(key), ()):
             if (written := busy.last_write) is not None:
                 return written  # a sync may follow
@@ -70,7 +115,7 @@ class DeletedPartitions:
             if error is None or directory.failure is not None:  # a failed directory gets no new partitions
                 stale.difference_update(written)
             del self._writes[directory]
-            reply.resolve(None)
+            reply.resolve(error if isinstance(error, FileInUse) else None)
 
         directory.checkpoints.write().then(done)
         return reply
@@ -81,6 +126,7 @@ class DeletedPartitions:
             if busy.has_pending_writes:
                 busy.log_dir.writer.drain()
             busy.jobs.drain()
+        self._rename(directory, key)
         if key in self._stale[directory]:
             directory.checkpoints.write_now()
             self._stale[directory].clear()

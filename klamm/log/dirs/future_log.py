@@ -110,7 +110,11 @@ def take_place(log_dirs: LogDirs, current: PartitionLog, future: PartitionLog) -
     future.close()
     path = f"{directory.path}/{current.topic}-{current.partition}"
     try:
-        directory.disk.rename(future.directory, path)
+        directory.disk.rename(future.directory, path, wait=False)
+    except OSError as error:
+        future.active_segment.unseal()
+        raise directory.fail(error) from error
+    try:
         directory.disk.fsync_directory(directory.path)
         log = recovery.open_log(
             directory,

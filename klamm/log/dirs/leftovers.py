@@ -63,17 +63,17 @@ def topic_id_of(disk: Disk, path: str) -> bytes | None:
         raise OSError(str(error)) from None
 
 
-def begin_delete(directory: LogDir, name: str, topic: str, index: int, delay_ms: int) -> None:
+def begin_delete(directory: LogDir, name: str, topic: str, index: int, delay_ms: int, *, wait: bool = True) -> None:
     """Rename a partition directory now, and delete its files after `delay_ms`. Raises OSError."""
     target = f"{directory.path}/{suffixed_name(topic, index, DELETE_SUFFIX, directory.entropy)}"
-    directory.disk.rename(f"{directory.path}/{name}", target)
+    directory.disk.rename(f"{directory.path}/{name}", target, wait=wait)
     directory.delete_later([target], delay_ms)
 
 
-def make_stray(directory: LogDir, name: str, topic: str, index: int, reason: str) -> None:
+def make_stray(directory: LogDir, name: str, topic: str, index: int, reason: str, *, wait: bool = True) -> None:
     """Rename a partition directory that does not belong to this broker, and keep it. Raises OSError."""
     target = suffixed_name(topic, index, STRAY_SUFFIX, directory.entropy)
-    directory.disk.rename(f"{directory.path}/{name}", f"{directory.path}/{target}")
+    directory.disk.rename(f"{directory.path}/{name}", f"{directory.path}/{target}", wait=wait)
     directory.disk.fsync_directory(directory.path)
     _logger.warning(
         "%s/%s %s: renamed to %s; delete it if it is not needed",

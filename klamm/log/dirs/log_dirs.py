@@ -7,8 +7,10 @@ takes its partitions offline; the others keep working.
 
 from __future__ import annotations
 
+import errno
 import logging
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
@@ -23,7 +25,7 @@ from klamm.log.dirs.meta_properties import MetaProperties
 from klamm.log.dirs.survey import REFILLING, AssignedDirectory, Survey, take_offline
 from klamm.log.disk import checkpoint
 from klamm.log.disk.checkpoint import METADATA_TOPIC
-from klamm.log.disk.log_dir import UNKNOWN_BROKER_EPOCH, LogDir, LogDirError
+from klamm.log.disk.log_dir import UNKNOWN_BROKER_EPOCH, FileInUse, LogDir, LogDirError
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery
 from klamm.log.partition.partition_metadata import InconsistentTopicId
@@ -42,6 +44,8 @@ if TYPE_CHECKING:
 _logger = logging.getLogger(__name__)
 
 _LOGS_PER_STEP: Final = 8
+_BAD_NAME: Final = frozenset({errno.EINVAL, errno.ENAMETOOLONG})
+"""The errors of a file system, such as a share of Windows, that has rules of its own for names."""
 _CHECKPOINTED: Final[dict[str, Callable[[PartitionLog], int | None]]] = {
     checkpoint.RECOVERY_POINT: lambda log: log.recovery_point,
     checkpoint.HIGH_WATERMARK: lambda log: log.high_watermark,
@@ -113,6 +117,7 @@ class LogDirs(Directories):
             directories.append(own)
         super().__init__(directories, entropy)
         for directory in self.directories:
+            directory.retry_clock = runtime.clock
             directory.on_recovery_point_lowered = self._recovery_point_lowered
             directory.checkpoints.offsets_of_logs = partial(self._checkpoint_offsets, directory)
         self.logs: dict[TopicPartition, PartitionLog] = {}
@@ -187,7 +192,7 @@ class LogDirs(Directories):
                 self._add_loaded(log, loading)
         for directory, name, parsed in loading.strays:
             if directory.failure is None:
-                _make_stray(directory, name, parsed.topic, parsed.partition, "is unknown to the metadata")
+                self._make_stray(directory, name, parsed[:2], "is unknown to the metadata")
         for future in loading.futures:
             self._add_loaded_future(future)
         self._is_loaded = True
@@ -221,11 +226,22 @@ class LogDirs(Directories):
                 )
             is_other_valid = homes[0]
         if is_other_valid:
-            _set_aside(log)
+            self._set_aside(log)
             return
         del self.logs_in[other.log_dir][other.topic, other.partition]
-        _set_aside(other)
+        self._set_aside(other)
         self.add(log)
+
+    def _set_aside(self, log: PartitionLog) -> None:
+        log.close_files()
+        name, reason = log.directory.rpartition("/")[2], "is a second copy of a partition in another log directory"
+        self._make_stray(log.log_dir, name, (log.topic, log.partition), reason)
+
+    def _make_stray(self, directory: LogDir, name: str, key: TopicPartition, reason: str) -> None:
+        try:
+            self._deleted.retire(directory, key, partial(make_stray, directory, name, *key, reason, wait=False))
+        except OSError as error:
+            directory.fail(error)
 
     def _add_loaded_future(self, future: PartitionLog) -> None:
         """Continue the move of a partition, if its current log is still the one that moves."""
@@ -305,10 +321,10 @@ class LogDirs(Directories):
             return log
         for directory in self._candidates(topic, partition, directory_id):
             try:
+                self._deleted.settle_now(directory, (topic, partition))
                 if (other := directory.other_case_of(f"{topic}-{partition}")) is not None:
                     reason = f"{directory.path} ignores the case of names, and has {other}: delete one of the topics"
                     raise KafkaError(errors.KAFKA_STORAGE_ERROR, reason)
-                self._deleted.settle_now(directory, (topic, partition))
                 path = f"{directory.path}/{topic}-{partition}"
                 if is_refill:
                     self.disk.make_directory(path)
@@ -317,6 +333,9 @@ class LogDirs(Directories):
             except InconsistentTopicId as error:
                 raise KafkaError(errors.INCONSISTENT_TOPIC_ID, str(error)) from None
             except OSError as error:
+                if error.errno in _BAD_NAME and f"{topic}-{partition}" in str(error.filename):
+                    reason = f"{directory.path} cannot have a directory of that name: {error.strerror}"
+                    raise KafkaError(errors.KAFKA_STORAGE_ERROR, reason) from None
                 failure = directory.fail(error)
                 if directory.failure is None:
                     raise failure from None
@@ -379,12 +398,16 @@ class LogDirs(Directories):
 
     def discard(self, log: PartitionLog) -> None:
         """Delete a log that no longer serves a partition. Raises KAFKA_STORAGE_ERROR."""
-        directory, name = log.log_dir, log.directory.rpartition("/")[2]
-        self.logs_in[directory].pop((log.topic, log.partition), None)
+        directory, name, key = log.log_dir, log.directory.rpartition("/")[2], (log.topic, log.partition)
+        self.logs_in[directory].pop(key, None)
         self._deleted.add(log)
+
+        def rename() -> None:
+            log.close_files()  # each time: a waiting read may have opened one again
+            begin_delete(directory, name, *key, log.config.file_delete_delay_ms, wait=False)
+
         try:
-            log.close_files()  # first: a drive of Windows does not rename a directory with an open file
-            begin_delete(directory, name, log.topic, log.partition, log.config.file_delete_delay_ms)
+            self._deleted.retire(directory, key, rename)
         except OSError as error:
             raise directory.fail(error) from error
 
@@ -536,10 +559,17 @@ class LogDirs(Directories):
         if self.cleaner is not None:
             self.cleaner.close()
         self.writer.close()
+        for directory in self.directories:
+            for log in self._all_logs(directory).values():
+                log.jobs.resume()
+                if log.truncation.cuts:
+                    with suppress(KafkaError):
+                        log.truncation.settle()
         self.flusher.close()
         for directory in self.directories:
             directory.on_failure = None  # nothing reacts to failures now, and threads close the logs
             try:
+                self._deleted.rename_now(directory)
                 self._close_logs(self._all_logs(directory).values())
                 if directory.failure is not None:
                     continue
@@ -551,17 +581,22 @@ class LogDirs(Directories):
             except KafkaError as error:
                 _logger.error("could not close log directory %s cleanly: %s", directory.path, error.message)
             except OSError as error:
-                directory.fail(error)
+                if isinstance(failure := directory.fail(error), FileInUse):
+                    _logger.error("could not close log directory %s cleanly: %s", directory.path, failure.message)
             finally:
                 directory.release()
 
     def _close_logs(self, logs: Iterable[PartitionLog]) -> None:
         """Close logs in parallel, as most of the time is spent in syncs. Raises KafkaError, OSError."""
         closings = []
-        for log in logs:
+        for log in list(logs):
             closing: Reply[None] = Reply()
-            self.flusher.submit(log.close, closing.resolve, lane=log.directory)
             closings.append(closing)
+            if log.jobs.waiting is None and not log.truncation.cuts:
+                self.flusher.submit(log.close, closing.resolve, lane=log.directory)
+            else:  # the next start recovers it
+                log.close_files()
+                closing.resolve(FileInUse(errors.KAFKA_STORAGE_ERROR, f"a file of {log.directory} is in use"))
         self.flusher.close()
         for closing in closings:
             closing.result()
@@ -574,16 +609,3 @@ class LogDirs(Directories):
         for directory in self.directories:
             directory.on_failure = None
             directory.release()
-
-
-def _set_aside(log: PartitionLog) -> None:
-    log.close_files()
-    name, reason = log.directory.rpartition("/")[2], "is a second copy of a partition in another log directory"
-    _make_stray(log.log_dir, name, log.topic, log.partition, reason)
-
-
-def _make_stray(directory: LogDir, name: str, topic: str, index: int, reason: str) -> None:
-    try:
-        make_stray(directory, name, topic, index, reason)
-    except OSError as error:
-        directory.fail(error)

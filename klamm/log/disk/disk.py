@@ -2,7 +2,10 @@
 
 Only this module opens, reads, writes, syncs, renames and locks files. All others get a `Disk`, so that tests can use
 one that loses unsynced writes, tears them or fills up, and `--memory` one without files (`memory_disk.py`). Every
-failure is an `OSError`; nothing is retried here.
+failure is an `OSError`.
+
+A drive of Windows, also below Linux, neither renames nor removes what some program has open. That failure has the
+number EBUSY (`is_busy`), and is the only one that is retried here, for a second. Callers try again later.
 """
 
 from __future__ import annotations
@@ -10,8 +13,11 @@ from __future__ import annotations
 import errno
 import os
 import shutil
+import stat
+import threading
+from collections.abc import Callable
 from contextlib import suppress
-from typing import Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 from klamm.system.calls import SYSTEM
 from klamm.system.descriptors import DESCRIPTORS
@@ -22,6 +28,10 @@ Buffer: TypeAlias = bytes | bytearray | memoryview
 _native = SYSTEM.native_path
 _UNKNOWN_SIZE_BYTES = 65536
 """What is read at once of files in /proc, whose size is 0."""
+_PAUSES_S: Final = (0.001, 0.004, 0.015, 0.03, 0.05, *[0.1] * 9)
+"""Between the attempts to rename or remove a file in use. A virus scanner needs it for a few milliseconds."""
+_REFUSALS: Final = frozenset({errno.EACCES, errno.EPERM, errno.EBUSY, errno.ETXTBSY})
+"""What Windows, WSL, Docker Desktop, SMB and VirtualBox return for a file in use."""
 
 
 class File(Protocol):
@@ -112,14 +122,14 @@ class Disk(Protocol):
         """Make a file read-only, as Kafka does with its snapshots (mode 0400). Does not sync."""
         ...
 
-    def rename(self, source: str, target: str) -> None:
+    def rename(self, source: str, target: str, *, wait: bool = True) -> None:
         """Move a file or directory within the file system, replacing an existing file. Does not sync: see
-        `fsync_directory`.
+        `fsync_directory`. Without `wait`, a file in use fails at once.
         """
         ...
 
-    def remove(self, path: str) -> None:
-        """Remove a file; it may be missing."""
+    def remove(self, path: str, *, wait: bool = True) -> None:
+        """Remove a file; it may be missing. `wait` as in `rename`."""
         ...
 
     def remove_tree(self, path: str) -> None:
@@ -135,6 +145,22 @@ class Disk(Protocol):
     def space(self, path: str) -> tuple[int, int]:
         """(total, usable) bytes of the file system with `path`."""
         ...
+
+
+def is_busy(error: BaseException | None) -> bool:
+    """Whether an error means that a file is in use, by this program or another one. The disk is healthy."""
+    return isinstance(error, OSError) and error.errno == errno.EBUSY
+
+
+def remove_unless_busy(disk: Disk, path: str) -> bool:
+    """Remove a file that does no harm if it stays for now. False if it is in use. Raises OSError."""
+    try:
+        disk.remove(path, wait=False)
+    except OSError as error:
+        if not is_busy(error):
+            raise
+        return False
+    return True
 
 
 def write_all(fd: int, data: Buffer, position: int) -> None:
@@ -279,26 +305,16 @@ class RealDisk:
     def protect(self, path: str) -> None:
         SYSTEM.protect_file(_native(path))
 
-    def rename(self, source: str, target: str) -> None:
-        os.replace(_native(source), _native(target))
+    def rename(self, source: str, target: str, *, wait: bool = True) -> None:
+        _change(lambda: os.replace(_native(source), _native(target)), source, target, wait=wait)
 
-    def remove(self, path: str) -> None:
-        path = _native(path)
-        try:
-            os.unlink(path)
-        except FileNotFoundError:
-            pass
-        except PermissionError:
-            if not os.path.isfile(path):
-                raise
-            os.chmod(path, 0o600)  # a drive of Windows does not remove a file that `protect` has made read-only
-            os.unlink(path)
+    def remove(self, path: str, *, wait: bool = True) -> None:
+        with suppress(FileNotFoundError):
+            _change(lambda: os.unlink(_native(path)), path, path, wait=wait)
 
     def remove_tree(self, path: str) -> None:
-        try:
-            DESCRIPTORS.use(lambda: shutil.rmtree(_native(path, True)))
-        except FileNotFoundError:
-            pass
+        with suppress(FileNotFoundError):
+            _change(lambda: DESCRIPTORS.use(lambda: _remove_tree(path)), path, path, wait=True)
 
     def fsync_directory(self, path: str) -> None:
         DESCRIPTORS.use(lambda: SYSTEM.sync_directory(path))
@@ -323,6 +339,40 @@ class RealDisk:
         return total, usable
 
 
+def _change(call: Callable[[], None], path: str, removed: str, *, wait: bool) -> None:
+    """Rename or remove `path` with `call`, after which the present file at `removed` is gone."""
+    pauses = list(_PAUSES_S) if wait else []
+    while True:
+        try:
+            return call()
+        except OSError as error:
+            if error.errno not in _REFUSALS or not os.access(_native(os.path.dirname(path) or "."), os.W_OK):
+                raise
+            if _unprotect(_native(removed)):
+                continue
+            if not pauses:
+                raise OSError(errno.EBUSY, "in use", path) from error
+        threading.Event().wait(pauses.pop(0))
+
+
+def _unprotect(path: str) -> bool:
+    """Undo `protect`, as a drive of Windows does not remove a read-only file. Returns whether that changed anything."""
+    with suppress(OSError):
+        if os.path.isfile(path) and not os.stat(path).st_mode & stat.S_IWUSR:
+            os.chmod(path, 0o600)
+            return bool(os.stat(path).st_mode & stat.S_IWUSR)
+    return False
+
+
+def _remove_tree(path: str) -> None:
+    try:
+        shutil.rmtree(_native(path, True))
+    except OSError as error:
+        if error.errno == errno.ENOTEMPTY:  # a removed file keeps its name until it is closed
+            raise OSError(errno.EBUSY, "in use", path) from error
+        raise
+
+
 class ReadOnlyDisk(RealDisk):
     """The operating system's files, without any changes: nothing is created, written, renamed or locked."""
 
@@ -341,13 +391,13 @@ class ReadOnlyDisk(RealDisk):
     def protect(self, path: str) -> None:
         raise _read_only(path)
 
-    def rename(self, source: str, target: str) -> None:
+    def rename(self, source: str, target: str, *, wait: bool = True) -> None:
         raise _read_only(source)
 
     def set_modified_ms(self, path: str, time_ms: int) -> None:
         raise _read_only(path)
 
-    def remove(self, path: str) -> None:
+    def remove(self, path: str, *, wait: bool = True) -> None:
         raise _read_only(path)
 
     def remove_tree(self, path: str) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import errno
 import os
 import threading
+import weakref
 from collections.abc import Callable
 from typing import Final
 
@@ -40,6 +41,15 @@ class FaultyDisk(DiskFaults):
     ) -> None:
         super().__init__(sleep)
         self.sector_bytes = sector_bytes
+        self.keeps_open_names = False
+        """Nothing open or mapped is renamed, replaced or removed, nor a directory with it: a drive of Windows."""
+        self.refusals = 0
+        """How often that has happened."""
+        self.ignores_case = False
+        self.has_mappings = True
+        self.syncs_directories = True
+        self._open: list[FaultyFile] = []
+        self._mappings: list[weakref.ref[_Mapping]] = []
         self._entropy = SeededEntropy(seed)
         self._names = Names(is_ordered=is_ordered)
         self._locked: set[str] = set()
@@ -73,6 +83,8 @@ class FaultyDisk(DiskFaults):
         with self._mutex:
             self._life += 1
             self._locked.clear()
+            self._open.clear()
+            self._mappings.clear()
 
     def is_synced(self, path: str) -> bool:
         """Whether the bytes of a file are on the disk; its name may not be."""
@@ -94,8 +106,29 @@ class FaultyDisk(DiskFaults):
                 continue
             if not isinstance(node, DirectoryNode):
                 return None
-            node = node.names.get(name)
+            node = node.names.get(self._stored_name(node, name))
         return node
+
+    def _stored_name(self, directory: DirectoryNode, name: str) -> str:
+        if not self.ignores_case or name in directory.names:
+            return name
+        return next((other for other in directory.names if other.lower() == name.lower()), name)
+
+    def _refuse_if_open(self, node: Node | None, path: str) -> None:
+        if isinstance(node, DirectoryNode):
+            for inner in node.names.values():
+                self._refuse_if_open(inner, path)
+        elif self.keeps_open_names and self._is_open(node):
+            self.refusals += 1
+            raise os_error(errno.EBUSY, path)
+
+    def _is_open(self, node: FileNode | None) -> bool:
+        return any(file.node is node for file in self._open) or any(each.node is node for each in self._live_mappings())
+
+    def _live_mappings(self) -> list[_Mapping]:
+        live = [mapping for each in self._mappings if (mapping := each()) is not None]
+        self._mappings = list(map(weakref.ref, live))
+        return live
 
     def _file(self, path: str) -> FileNode:
         node = self._node(path)
@@ -112,7 +145,8 @@ class FaultyDisk(DiskFaults):
     def _place(self, path: str) -> tuple[DirectoryNode, str]:
         """The directory of a path, which must exist, and its name there."""
         parent, _, name = path.rstrip("/").rpartition("/")
-        return self._directory(parent), name
+        directory = self._directory(parent)
+        return directory, self._stored_name(directory, name)
 
     # -- the disk --
 
@@ -187,7 +221,7 @@ class FaultyDisk(DiskFaults):
     def protect(self, path: str) -> None:
         self.size(path)
 
-    def rename(self, source: str, target: str) -> None:
+    def rename(self, source: str, target: str, *, wait: bool = True) -> None:
         with self._mutex:
             self.enter("rename", source)
             node, replaced = self._node(source), self._node(target)
@@ -195,14 +229,16 @@ class FaultyDisk(DiskFaults):
                 raise os_error(errno.ENOENT, source)
             if isinstance(replaced, DirectoryNode) and replaced.names and replaced is not node:
                 raise os_error(errno.ENOTEMPTY, target)
+            self._refuse_if_open(node, source)
+            self._refuse_if_open(replaced, source)
             if node is not replaced:
                 self._names.change((*self._place(source), None), (*self._place(target), node))
 
-    def remove(self, path: str) -> None:
+    def remove(self, path: str, *, wait: bool = True) -> None:
         with self._mutex:
             if self._node(path) is not None:
                 self.enter("remove", path)
-                self._file(path)
+                self._refuse_if_open(self._file(path), path)
                 self._names.change((*self._place(path), None))
 
     def remove_tree(self, path: str) -> None:
@@ -223,13 +259,14 @@ class FaultyDisk(DiskFaults):
             directory = self._directory(path)
         self.wait()
         with self._mutex:
-            self._names.sync_directory(directory)
+            if self.syncs_directories:
+                self._names.sync_directory(directory)
 
     def lock(self, path: str) -> Lock:
         with self._mutex:
             if path in self._locked:
                 raise LockedError(errno.EWOULDBLOCK, "already locked", path)
-            self.open(path, create=True)
+            self.open(path, create=True).close()
             self._locked.add(path)
             return _FaultyLock(path, self._locked)
 
@@ -243,17 +280,19 @@ class FaultyDisk(DiskFaults):
 class FaultyFile:
     """An open file of a `FaultyDisk`, until the process ends or the power is cut."""
 
-    __slots__ = ("_disk", "_life", "_node", "path")
+    __slots__ = ("_disk", "_life", "node", "path")
 
     def __init__(self, disk: FaultyDisk, path: str, node: FileNode) -> None:
-        self._disk, self.path, self._node = disk, path, node
+        self._disk, self.path, self.node = disk, path, node
         self._life = disk._life
+        if disk.keeps_open_names:
+            disk._open.append(self)
 
     def _begin(self, operation: Operation) -> FileNode:
         if self._life != self._disk._life:
             raise os_error(errno.EBADF, self.path)
         self._disk.enter(operation, self.path)
-        return self._node
+        return self.node
 
     def size(self) -> int:
         with self._disk._mutex:
@@ -274,6 +313,10 @@ class FaultyFile:
                     size, error = max(0, size - min(missing, growth)), error or errno.ENOSPC
             if size:
                 node.write(memoryview(data)[:size], position)
+                for mapping in disk._live_mappings():
+                    if mapping.node is node:
+                        end = min(len(mapping), position + size)
+                        mapping[position:end] = node.data[position:end]
             if error:
                 raise os_error(error, self.path)
 
@@ -314,27 +357,42 @@ class FaultyFile:
         with disk._mutex:
             self._begin("fsync")
             fault = disk.fault("fsync", self.path)
-            seen = len(self._node.changes)
+            seen = len(self.node.changes)
         disk.wait()
         with disk._mutex:
             if self._life != disk._life:
                 raise os_error(errno.EBADF, self.path)
             if fault is not None:
-                self._node.fail_sync(disk._entropy, disk.sector_bytes)
+                self.node.fail_sync(disk._entropy, disk.sector_bytes)
                 raise os_error(fault.error, self.path)
             # Writes of other threads while the sync ran are not part of it.
-            self._node.sync(seen)
-            disk._names.sync_file(self._node)
+            self.node.sync(seen)
+            disk._names.sync_file(self.node)
 
     def view(self) -> memoryview:
         with self._disk._mutex:
             node = self._begin("read")
+            if not self._disk.has_mappings:
+                raise os_error(errno.ENODEV, self.path)
+            if self._disk.keeps_open_names:
+                mapping = _Mapping(self._read(bytes(node.data)))
+                mapping.node = node
+                self._disk._mappings.append(weakref.ref(mapping))
+                return memoryview(mapping).toreadonly()
             if node.frozen is None:
                 node.frozen = bytes(node.data)
             return memoryview(self._read(node.frozen))
 
     def close(self) -> None:
-        pass
+        with self._disk._mutex:
+            if self in self._disk._open:
+                self._disk._open.remove(self)
+
+
+class _Mapping(bytearray):
+    """It counts as an open file until its last view is released."""
+
+    node: FileNode
 
 
 class _FaultyLock:

@@ -1,7 +1,8 @@
 """One log directory: its lock, its health, its checkpoints, and the slow work on its disk.
 
 As in Kafka, a directory whose disk fails stays offline until the next start: after a failed write or fsync the content
-of the disk is unknown. Nothing is retried, and all its logs return KAFKA_STORAGE_ERROR.
+of the disk is unknown. Nothing is retried, and all its logs return KAFKA_STORAGE_ERROR. A file in use or a lack of
+file descriptors is no such failure: that work is done later.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import json
 import logging
 import posixpath
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
@@ -17,7 +19,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 from klamm.log.disk import checkpoint
-from klamm.log.disk.disk import LockedError
+from klamm.log.disk.disk import LockedError, is_busy
 from klamm.runtime.reply import Reply
 from klamm.system.descriptors import is_short
 
@@ -32,6 +34,10 @@ _logger = logging.getLogger(__name__)
 CLEAN_SHUTDOWN: Final = ".kafka_cleanshutdown"
 LOCK: Final = ".lock"
 UNKNOWN_BROKER_EPOCH: Final = -1
+RETRY_MS: Final = 250
+"""The pause before work on a file in use is tried again."""
+_DELETE_RETRY_MS: Final = 5000
+_REFUSED_FILES_MAX: Final = 1000
 _OF_LOGS: Final = (checkpoint.RECOVERY_POINT, checkpoint.HIGH_WATERMARK, checkpoint.LOG_START_OFFSET)
 """The checkpoints whose offsets come from the logs."""
 
@@ -40,8 +46,16 @@ class LogDirError(Exception):
     """A log directory that cannot be used. The message is for the user who starts the node."""
 
 
-class TooManyOpenFiles(KafkaError):
-    """No file descriptor was free. The directory stays online, and a retry may succeed."""
+class TryLater(KafkaError):
+    """The directory stays online, and a retry may succeed."""
+
+
+class TooManyOpenFiles(TryLater):
+    """No file descriptor was free."""
+
+
+class FileInUse(TryLater):
+    """The file system has refused to rename or remove a file that is open."""
 
 
 class LogDir:
@@ -55,7 +69,8 @@ class LogDir:
     ) -> None:
         self.path = path
         self.disk = disk
-        self.clock = clock
+        self.clock = self.retry_clock = clock
+        """Kafka's time, and the real time for retries."""
         self.entropy = entropy
         self.writer = writer
         self.flusher = flusher
@@ -73,8 +88,10 @@ class LogDir:
         self._lock: Lock | None = None
         self._made: list[str] = []
         """The directory and those of its parents that `open` has created."""
-        self._deletes: dict[int, tuple[list[str], Timer]] = {}
-        self._delete_id = 0
+        self._timers: dict[object, Timer] = {}
+        self._is_released = False
+        self._refusals: Counter[str] = Counter()
+        """By the path of a file in use."""
 
     @property
     def forget_producers_before_ms(self) -> int:
@@ -88,6 +105,7 @@ class LogDir:
 
         If it cannot be used, it is offline (`failure`); if another process uses it, raises LogDirError.
         """
+        self._is_released = False
         try:
             self._make()
             names = self.disk.list_directory(self.path)
@@ -104,7 +122,7 @@ class LogDir:
         """Create the directory and its parents, and sync the names of new ones, as it will hold synced files."""
         missing = self._made = []
         path = self.path.rstrip("/")
-        while path and not self.disk.exists(path):
+        while path.strip("/") and not path.endswith(":") and not self.disk.exists(path):  # up to a root or a drive
             missing.append(path)
             path = posixpath.dirname(path)
         self.disk.make_directory(self.path)
@@ -113,9 +131,10 @@ class LogDir:
 
     def release(self) -> None:
         """Release the lock. The next start finds and removes files whose delayed delete has not run."""
-        for _, timer in self._deletes.values():
+        self._is_released = True
+        for timer in self._timers.values():
             timer.cancel()
-        self._deletes.clear()
+        self._timers.clear()
         lock, self._lock = self._lock, None
         if lock is not None:
             with suppress(OSError):
@@ -183,8 +202,11 @@ class LogDir:
     def fail(self, error: OSError) -> KafkaError:
         """Take the directory offline because of `error`; returns the error for the failed request.
 
-        If no file descriptor was free, the disk is healthy and the directory stays online.
+        If a file is in use or no file descriptor was free, the disk is healthy: the result is a TryLater.
         """
+        if is_busy(error):
+            self._note_refusal(error.filename)
+            return FileInUse(errors.KAFKA_STORAGE_ERROR, f"{error.filename} is in use")
         if is_short(error):
             _logger.warning("cannot open a file in log directory %s: %s", self.path, _describe(error))
             return TooManyOpenFiles(errors.KAFKA_STORAGE_ERROR, f"cannot open a file: {error.strerror}")
@@ -194,6 +216,14 @@ class LogDir:
             if self.on_failure is not None:
                 self.on_failure(self)
         return self.storage_error()
+
+    def _note_refusal(self, path: str) -> None:
+        """Warn once for a file, and not at the first attempt: mostly klamm's own threads have it, for a moment."""
+        if len(self._refusals) >= _REFUSED_FILES_MAX and path not in self._refusals:
+            self._refusals.clear()
+        self._refusals[path] += 1
+        if self._refusals[path] == 2:
+            _logger.warning("cannot rename or remove %s while a program has it open; klamm keeps trying", path)
 
     def fail_unless_deleted(self, error: OSError, directory: str) -> KafkaError | None:
         """Like `fail`, but returns None if the error only means that the partition's directory was deleted.
@@ -217,30 +247,48 @@ class LogDir:
     def storage_error(self) -> KafkaError:
         return KafkaError(errors.KAFKA_STORAGE_ERROR, f"log directory {self.path} is offline")
 
-    # -- deletes --
+    # -- work for later --
+
+    def try_later(self, work: Callable[[], None]) -> None:
+        """Call `work` after a short pause, unless the directory is released before."""
+        self._call_later(self.retry_clock, RETRY_MS, work)
 
     def delete_later(self, paths: list[str], delay_ms: int) -> None:
         """Remove renamed files or directories after `file.delete.delay.ms`, as reads may still use them."""
-        self._delete_id += 1
-        delete_id = self._delete_id
-        self._deletes[delete_id] = paths, self.clock.call_later(delay_ms, lambda: self._delete(delete_id))
+        self._call_later(self.clock, delay_ms, lambda: self._delete(paths))
 
-    def _delete(self, delete_id: int) -> None:
-        paths, _ = self._deletes.pop(delete_id)
+    def _call_later(self, clock: Clock, delay_ms: int, work: Callable[[], None]) -> None:
+        def call() -> None:
+            del self._timers[key]
+            work()
+
+        if not self._is_released:
+            key = object()
+            self._timers[key] = clock.call_later(delay_ms, call)
+
+    def _delete(self, paths: list[str]) -> None:
         if self.failure is not None:
             return
-        disk = self.disk
+        disk, in_use = self.disk, list[str]()
 
         def remove() -> None:
             for path in paths:
-                if disk.is_directory(path):
-                    disk.remove_tree(path)
-                else:
-                    disk.remove(path)
+                try:
+                    if disk.is_directory(path):
+                        disk.remove_tree(path)
+                    else:
+                        disk.remove(path, wait=False)
+                except OSError as error:
+                    if not is_busy(error):
+                        raise
+                    in_use.append(path)
 
         def done(error: Exception | None) -> None:
             if error is not None:
                 _logger.warning("could not delete %s: %s", ", ".join(paths), error)
+            elif in_use:
+                self._note_refusal(in_use[0])
+                self._call_later(self.retry_clock, _DELETE_RETRY_MS, lambda: self._delete(in_use))
 
         self.flusher.submit(remove, done)
 

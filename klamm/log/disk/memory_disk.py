@@ -176,7 +176,7 @@ class MemoryDisk:
     def protect(self, path: str) -> None:
         self._node(path)
 
-    def rename(self, source: str, target: str) -> None:
+    def rename(self, source: str, target: str, *, wait: bool = True) -> None:
         if source in self._directories:
             self._rename_directory(source, target)
             return
@@ -193,7 +193,7 @@ class MemoryDisk:
             self.rename(child, target + child[len(source) :])
         self.remove_tree(source)
 
-    def remove(self, path: str) -> None:
+    def remove(self, path: str, *, wait: bool = True) -> None:
         if self._files.pop(path, None) is not None:
             self._directories[dirname(path)].discard(path)
 
@@ -206,7 +206,7 @@ class MemoryDisk:
         self._directories.get(dirname(path), set()).discard(path)
 
     def fsync_directory(self, path: str) -> None:
-        """Nothing to do."""
+        self._parent(path.rstrip("/") + "/")
 
     def lock(self, path: str) -> Lock:
         if path in self._locked:

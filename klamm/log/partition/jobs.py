@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from klamm.log.disk.disk import is_busy
+from klamm.log.disk.log_dir import TryLater
 from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
@@ -13,9 +15,12 @@ if TYPE_CHECKING:
 
 
 class LogJobs:
-    """The jobs of one log run one after the other, in the order in which they were submitted."""
+    """The jobs of one log run one after the other, in the order in which they were submitted.
 
-    __slots__ = ("_directory", "_log_dir", "retries", "running")
+    A job that has met a file in use is repeated after a pause, and later jobs wait behind it.
+    """
+
+    __slots__ = ("_directory", "_is_abandoned", "_log_dir", "retries", "running", "waiting")
 
     def __init__(self, log_dir: LogDir, directory: str) -> None:
         self._log_dir = log_dir
@@ -23,7 +28,10 @@ class LogJobs:
         self.running = 0
         """The number of jobs that have not finished."""
         self.retries = 0
-        """How often a job was submitted again because no file descriptor was free."""
+        """How often a job was submitted again."""
+        self.waiting: list[tuple[Callable[[], object], Callable[[Exception | None], None]]] | None = None
+        """The jobs that wait for the end of such a pause; None if there is none."""
+        self._is_abandoned = False
 
     def submit(self, work: Callable[[], object], done: Callable[[Exception | None], None]) -> None:
         """Run `work` on the flusher, then `done(error or None)` on the event loop."""
@@ -33,12 +41,32 @@ class LogJobs:
             self.running -= 1
             done(error)
 
-        self._log_dir.flusher.submit(work, finished, self)
+        self._queue(work, finished)
 
-    def retry(self, work: Callable[[], object], done: Callable[[Exception | None], None]) -> None:
-        """`submit` a job that failed although the disk is healthy: no file descriptor was free."""
+    def _queue(self, work: Callable[[], object], done: Callable[[Exception | None], None]) -> None:
+        if self.waiting is None:
+            self._log_dir.flusher.submit(work, done, self)
+        else:
+            self.waiting.append((work, done))
+
+    def retry(self, work: Callable[[], object], done: Callable[[Exception | None], None], error: Exception) -> None:
+        """`submit` a job that failed although the disk is healthy."""
         self.retries += 1
+        if is_busy(error) and self.waiting is None:
+            self.waiting = []
+            self._log_dir.try_later(self.resume)
         self.submit(work, done)
+
+    def resume(self) -> None:
+        """End the pause now."""
+        waiting, self.waiting = self.waiting, None
+        for work, done in waiting or ():
+            self._queue(work, done)
+
+    def abandon(self) -> None:
+        """The log is not used any more: each of its jobs gets one last attempt."""
+        self._is_abandoned = True
+        self.resume()
 
     def submit_until_done(
         self,
@@ -46,16 +74,17 @@ class LogJobs:
         succeeded: Callable[[], object] | None = None,
         is_needed: Callable[[], bool] = lambda: True,
     ) -> None:
-        """Run `work`, and retry it while no file descriptor is free and `is_needed()`.
+        """Run `work`, and retry it while the disk is healthy and `is_needed()`.
 
-        Any other OSError takes the log directory offline, unless the partition has been deleted.
+        Other errors take the log directory offline, unless the partition has been deleted.
         """
 
         self.submit(work, _Retried(self, work, succeeded, is_needed).done)
 
     def may_retry(self, error: OSError) -> bool:
-        """Whether a job failed only because no file descriptor was free. Else takes the log directory offline."""
-        return self._log_dir.fail_unless_deleted(error, self._directory) is not None and self._log_dir.failure is None
+        """Whether a job should be repeated. An error of the disk takes the log directory offline."""
+        is_passing = isinstance(self._log_dir.fail_unless_deleted(error, self._directory), TryLater)
+        return is_passing and self._log_dir.failure is None and not self._is_abandoned
 
     def drain(self) -> None:
         """Wait for all jobs of this log."""
@@ -64,12 +93,13 @@ class LogJobs:
 
     def drain_once(self) -> None:
         """Wait for the jobs submitted so far; they may submit others."""
+        self.resume()
         self._log_dir.flusher.drain_lane(self)
 
     def finished(self) -> Reply[None]:
         """Done when the jobs submitted so far have finished."""
         reply: Reply[None] = Reply()
-        self._log_dir.flusher.submit(_nothing, reply.resolve, self)
+        self._queue(_nothing, reply.resolve)
         return reply
 
 
@@ -93,7 +123,7 @@ class _Retried:
     def done(self, error: Exception | None) -> None:
         if isinstance(error, OSError):
             if self._jobs.may_retry(error) and self._is_needed():
-                self._jobs.retry(self._work, self.done)
+                self._jobs.retry(self._work, self.done, error)
         elif error is None and self._succeeded is not None:
             self._succeeded()
 

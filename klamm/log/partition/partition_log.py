@@ -21,6 +21,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.record_walk import OUT_OF_ORDER, walk
 from klamm.kproto.records import HEADER, HEADER_SIZE
 from klamm.log.disk import checkpoint
+from klamm.log.disk.disk import is_busy
 from klamm.log.log_config import INT64_MAX
 from klamm.log.partition import partition_metadata, validation
 from klamm.log.partition.flushing import Flushing, sync_file
@@ -33,7 +34,7 @@ from klamm.log.producers import producer_snapshot
 from klamm.log.producers.producer_replay import Snapshots, aborted_of, load_producers
 from klamm.log.producers.producer_state import read_marker
 from klamm.log.segment.segment import LogSegment
-from klamm.log.segment.segment_file import SNAPSHOT_SUFFIX, file_stem
+from klamm.log.segment.segment_file import SNAPSHOT_SUFFIX, file_stem, rename_all
 from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
@@ -761,24 +762,32 @@ class PartitionLog:
         # Under load there is always a pending write. It is above the high watermark, so not in these segments.
         if len(old) == len(segments):
             self.roll()
-        self.segments.remove(old)
-        self.reader.forget_positions()
-        self._delete_files(old)
-        self.increment_log_start_offset(self.segments[0].base_offset)
-        return len(old)
+        return self._delete(old)
 
-    def _delete_files(self, segments: list[LogSegment]) -> None:
-        """Delete the files after `file.delete.delay.ms`, as reads may still use them."""
-        paths = []
+    def _delete(self, old: list[LogSegment]) -> int:
+        """Rename the files now, and remove them after `file.delete.delay.ms`, as reads may still use them.
+
+        A segment with a file in use stays for the next check, and so do later ones. Returns how many are deleted.
+        """
+        paths: list[str] = []
+        count = 0
         try:
-            for segment in segments:
-                segment.close()  # first: a drive of Windows does not rename an open file
-                paths += segment.rename_to_deleted()
+            for segment in old:
+                segment.close_and_unmap()
+                paths += rename_all(self.log_dir.disk, segment.renames_to_deleted())
+                count += 1
         except OSError as error:
-            raise self.log_dir.fail(error) from error
-        self.log_dir.delete_later(paths, self.config.file_delete_delay_ms)
-        last = segments[-1].base_offset
-        _logger.info("%s-%d: deleted %d segments up to base offset %d", self.topic, self.partition, len(segments), last)
+            failure = self.log_dir.fail(error)
+            if not is_busy(error):
+                raise failure from error
+        if count:
+            self.segments.remove(old[:count])
+            self.reader.forget_positions()
+            self.log_dir.delete_later(paths, self.config.file_delete_delay_ms)
+            self.increment_log_start_offset(self.segments[0].base_offset)
+            last = old[count - 1].base_offset
+            _logger.info("%s-%d: deleted %d segments up to base offset %d", self.topic, self.partition, count, last)
+        return count
 
     def delete_records(self, offset: int) -> int:
         """Hide the records below `offset` (-1: the high watermark); returns the new log start offset.
@@ -856,8 +865,6 @@ class PartitionLog:
 
     def _shorten(self, removed: list[LogSegment], last: LogSegment, end_offset: int, start_offset: int) -> FileCut:
         """Truncate the log in memory; returns what is left to do with its files."""
-        for segment in removed:
-            segment.close()
         is_start_lower = start_offset < self.log_start_offset
         must_lower = end_offset < self.flushing.synced_offset
         reads_producers = not self._take_producers_back(end_offset)
@@ -937,13 +944,13 @@ class PartitionLog:
         flushing, log_dir = self.flushing, self.log_dir
         written = min(target, self.log_end_offset)  # the log may have been truncated
         if isinstance(error, OSError):
-            error = log_dir.fail_unless_deleted(error, self.directory)
-            if error is not None and log_dir.failure is None:
+            if self.jobs.may_retry(error):
                 # A truncation may run before the retry, which then replaces its epochs by older ones and syncs no
                 # later records.
                 self.epochs.mark_unwritten()
-                self.jobs.retry(work, partial(self._flushed, work, written))
+                self.jobs.retry(work, partial(self._flushed, work, written), error)
                 return
+            error = log_dir.fail_unless_deleted(error, self.directory)
         flushing.is_running = False
         if error is None:
             flushing.synced_offset = max(flushing.synced_offset, written)
@@ -990,6 +997,7 @@ class PartitionLog:
         """Close all file descriptors after the pending writes, without writing or syncing anything."""
         if self.truncation.cuts:
             self.truncation.give_up(self.log_dir.storage_error())
+        self.jobs.abandon()
         if self.pending_writes:
             self.pending_writes[-1][3].then(lambda _: self.close_files())
             return

@@ -13,6 +13,7 @@ import logging
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from klamm.log.disk import checkpoint
+from klamm.log.disk.disk import remove_unless_busy
 from klamm.log.partition import epoch_checkpoint, partition_metadata
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.log.partition.partition_log import PartitionLog
@@ -182,7 +183,7 @@ def _clear(disk: Disk, directory: str) -> list[str]:
     left = []
     for name in names:
         if name.endswith(_LEFTOVERS) and not name.endswith(_SNAPSHOT_BEING_DELETED):
-            disk.remove(f"{directory}/{name}")
+            remove_unless_busy(disk, f"{directory}/{name}")  # otherwise a later start removes it
         else:
             left.append(name)
     return left

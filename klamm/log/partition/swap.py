@@ -12,8 +12,9 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.records import HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC
+from klamm.log.disk.disk import remove_unless_busy
 from klamm.log.segment.segment import LogSegment
-from klamm.log.segment.segment_file import LOG_SUFFIX, SNAPSHOT_SUFFIX, SUFFIXES, file_stem
+from klamm.log.segment.segment_file import LOG_SUFFIX, SNAPSHOT_SUFFIX, SUFFIXES, file_stem, rename_all
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
@@ -40,7 +41,10 @@ def finish_swaps(disk: Disk, directory: str, names: list[str]) -> list[str]:
     # Remove the .swap files first: once no .cleaned file is left, a .swap file means that the swap must be finished.
     for name in [name for name in swaps if _offset(name) >= first_cleaned] + cleaned:
         _logger.info("removed %s/%s, as its compaction was interrupted", directory, name)
-        disk.remove(f"{directory}/{name}")
+        if name.endswith(SWAP_SUFFIX):
+            disk.remove(f"{directory}/{name}")
+        else:
+            remove_unless_busy(disk, f"{directory}/{name}")  # otherwise the next pass removes it
     swaps = [name for name in swaps if _offset(name) < first_cleaned]
     _remove_replaced(disk, directory, [name for name in swaps if name.endswith(_LOG_SWAP)])
     # Rename the log last: as long as it is a .swap file, all of this can be repeated.
@@ -55,20 +59,19 @@ def swap_in(log: PartitionLog, base_offset: int, size: int, suffixes: list[str],
     """Replace `old` by the cleaned segment, which is synced with `.cleaned` names; returns the paths to delete.
 
     Runs on the event loop without a break, so that reads find either the old segments or the new one. Views of the old
-    files stay valid. `suffixes` are those of the new segment's files. Raises OSError.
+    files stay valid. `suffixes` are those of the new segment's files. Raises OSError; for a file in use, nothing has
+    changed.
     """
     disk, directory = log.log_dir.disk, log.directory
     stem = f"{directory}/{file_stem(base_offset)}"
-    for suffix in suffixes:
-        disk.rename(stem + suffix + CLEANED_SUFFIX, stem + suffix + SWAP_SUFFIX)
-    deleted: list[str] = []
+    renames = [(stem + suffix + CLEANED_SUFFIX, stem + suffix + SWAP_SUFFIX) for suffix in suffixes]
     for segment in old:
-        segment.close()
+        segment.close_and_unmap()
         # The producer snapshot at the first offset is still valid.
         is_first = segment.base_offset == base_offset
-        deleted += segment.rename_to_deleted(s for s in SUFFIXES if not (is_first and s == SNAPSHOT_SUFFIX))
-    for suffix in suffixes:
-        disk.rename(stem + suffix + SWAP_SUFFIX, stem + suffix)
+        renames += segment.renames_to_deleted(s for s in SUFFIXES if not (is_first and s == SNAPSHOT_SUFFIX))
+    renames += [(stem + suffix + SWAP_SUFFIX, stem + suffix) for suffix in suffixes]
+    deleted = rename_all(disk, renames)
     new = LogSegment(disk, directory, base_offset, size, old[-1].created_ms)
     new.configure(log.config)
     new.is_sealed = True
@@ -76,10 +79,11 @@ def swap_in(log: PartitionLog, base_offset: int, size: int, suffixes: list[str],
     return deleted
 
 
-def remove_cleaned(disk: Disk, directory: str, base_offset: int) -> None:
-    """Remove a cleaned segment that is not used. Raises OSError."""
-    for suffix in SUFFIXES:
-        disk.remove(f"{directory}/{file_stem(base_offset)}{suffix}{CLEANED_SUFFIX}")
+def remove_cleaned(disk: Disk, directory: str) -> None:
+    """Remove the cleaned segments that are not used. After a crash, one would undo a later swap. Raises OSError."""
+    for name in disk.list_directory(directory):
+        if name.endswith(CLEANED_SUFFIX):
+            disk.remove(f"{directory}/{name}")
 
 
 def _offset(name: str) -> int:

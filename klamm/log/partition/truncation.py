@@ -15,11 +15,12 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.log.disk import checkpoint
-from klamm.log.disk.log_dir import TooManyOpenFiles
+from klamm.log.disk.log_dir import FileInUse, TooManyOpenFiles
 from klamm.log.partition import epoch_checkpoint
 from klamm.log.producers.producer_replay import Snapshots, load_producers
 from klamm.log.producers.producer_state import ProducerState
 from klamm.log.segment.segment import LogSegment
+from klamm.log.segment.segment_file import rename_all
 from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
@@ -78,10 +79,15 @@ class FileCut:
         self.deleted: list[str] = []
         """The files to delete later."""
 
+    def close_segments(self) -> None:
+        """Close the files that this job renames or replaces. On the event loop."""
+        for segment in self._removed + [self.last] * self.is_lent:
+            segment.close_and_unmap()
+
     def __call__(self) -> None:
         disk, directory = self._disk, self._directory
-        for segment in self._removed:
-            self.deleted += segment.rename_to_deleted()
+        if not self.deleted:  # otherwise this is a retry, and a new segment may have the name of a removed one
+            self.deleted = rename_all(disk, [pair for each in self._removed for pair in each.renames_to_deleted()])
         snapshots = Snapshots(disk, directory, disk.list_directory(directory), self._forget_before_ms)
         snapshots.keep_between(self._start_offset, self._end_offset)
         if self.preallocated_bytes is not None:
@@ -160,6 +166,7 @@ class Truncation:
     def add(self, cut: FileCut, *, wait: bool) -> None:
         """Cut the files after those of earlier truncations: with `wait` now, else on the flusher."""
         self.cuts.append(cut)
+        cut.close_segments()
         if wait:
             self.settle()
         elif len(self.cuts) == 1:
@@ -181,9 +188,16 @@ class Truncation:
         if error is None:
             self._submit(cut)
         elif self._log_dir.failure is None:
-            self._start(cut)  # the disk is healthy: no file descriptor was free
+            self._start_again(cut, error)
         else:
             self.give_up(error)
+
+    def _start_again(self, cut: FileCut, error: Exception) -> None:
+        """The checkpoints were not written, but the disk is healthy."""
+        if not isinstance(error, FileInUse):
+            self._start(cut)
+        else:
+            self._log_dir.try_later(lambda: self._start(cut) if self._is_next(cut) and not cut.is_started else None)
 
     def _submit(self, cut: FileCut) -> None:
         cut.is_started = True
@@ -196,16 +210,14 @@ class Truncation:
             return  # the log was closed
         if error is not None:
             failure = error if isinstance(error, OSError) else OSError(errno.EIO, f"a truncation failed: {error!r}")
-            reported = log_dir.fail_unless_deleted(failure, self._directory)
-            if reported is not None and log_dir.failure is None:
-                self._jobs.retry(cut, partial(self._done, cut))
+            if self._jobs.may_retry(failure):
+                cut.close_segments()
+                self._jobs.retry(cut, partial(self._done, cut), failure)
             else:
-                self.give_up(reported or log_dir.storage_error())
+                self.give_up(log_dir.storage_error())
             return
         self.cuts.pop(0)
-        if cut.is_lent:
-            cut.last.release_files()  # a copy has replaced the file, which readers may have mapped again
-            cut.last.close()
+        cut.close_segments()  # a copy may have replaced the file, which readers may have mapped again
         cut.finished(cut)
         if self.cuts:
             self._start(self.cuts[0])
@@ -215,8 +227,8 @@ class Truncation:
     def settle(self) -> None:
         """Cut the files of all truncations now. Waits for this log's jobs. Raises KafkaError: KAFKA_STORAGE_ERROR.
 
-        Does not wait for a free file descriptor, as the caller may be the one that closes connections. The truncation
-        then continues by itself.
+        Does not wait for a file in use, nor for a free file descriptor, as the caller may be the one that closes
+        connections. It raises a TryLater then, and the truncation continues by itself.
         """
         log_dir, jobs = self._log_dir, self._jobs
         while self.cuts:
@@ -224,8 +236,13 @@ class Truncation:
             while jobs.running:
                 retries = jobs.retries
                 jobs.drain_once()
-                if jobs.retries > retries:
-                    raise TooManyOpenFiles(errors.KAFKA_STORAGE_ERROR, f"cannot open the files of {self._directory}")
+                if jobs.retries == retries:
+                    continue
+                if self.cuts and not self.cuts[0].is_started:
+                    self._start(self.cuts[0])
+                if jobs.waiting is not None:
+                    raise FileInUse(errors.KAFKA_STORAGE_ERROR, f"a file in {self._directory} is in use")
+                raise TooManyOpenFiles(errors.KAFKA_STORAGE_ERROR, f"cannot open the files of {self._directory}")
             if log_dir.failure is not None:
                 break
             if not self._is_next(cut) or cut.is_started:
@@ -234,10 +251,10 @@ class Truncation:
             if cut.checkpoints:
                 try:
                     log_dir.recovery_point_lowered(is_start_lower=checkpoint.LOG_START_OFFSET in cut.checkpoints)
-                except KafkaError:
+                except KafkaError as refused:
                     cut.is_started = False
                     if log_dir.failure is None:
-                        self._start(cut)  # the disk is healthy: no file descriptor was free
+                        self._start_again(cut, refused)
                     raise
             error: Exception | None = None
             try:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import HEADER, HEADER_SIZE, LOG_OVERHEAD, MAGIC, MAGIC_AT, batches
+from klamm.log.disk.disk import is_busy
 from klamm.log.segment.open_segments import OPENED
 from klamm.system.descriptors import is_short
 
@@ -240,17 +241,14 @@ class SegmentFile:
             self.file.truncate(self.size)
             self.is_preallocated = False
 
-    def rename_to_deleted(self, suffixes: Iterable[str] = SUFFIXES) -> list[str]:
-        """Add the suffix of deleted files; returns the new paths. Mapped files stay readable."""
-        renamed = []
-        for suffix in suffixes:
-            path = self._stem + suffix
-            try:
-                self._disk.rename(path, path + DELETED_SUFFIX)
-            except FileNotFoundError:
-                continue  # never written, or just removed by the job of `index_writes`
-            renamed.append(path + DELETED_SUFFIX)
-        return renamed
+    def renames_to_deleted(self, suffixes: Iterable[str] = SUFFIXES) -> list[tuple[str, str]]:
+        """The arguments of `rename_all` that add the suffix of deleted files. Mapped files stay readable."""
+        return [(self._stem + suffix, self._stem + suffix + DELETED_SUFFIX) for suffix in suffixes]
+
+    def close_and_unmap(self) -> None:
+        """Before a rename: a drive of Windows refuses it for an open file. Lent views still keep it open."""
+        self._drop_view()
+        self.close()
 
     def release_files(self) -> None:
         """Unmap the file, and close it unless it still grows."""
@@ -263,6 +261,35 @@ class SegmentFile:
         file, self._file = self._file, None
         if file is not None:
             file.close()
+
+
+def rename_all(disk: Disk, renames: Iterable[tuple[str, str]]) -> list[str]:
+    """Rename files from (source, target), in this order. Returns the paths of deleted files. Raises OSError.
+
+    If a file is in use, the earlier renames are undone, and nothing has changed.
+    """
+    done: list[tuple[str, str]] = []
+    for source, target in renames:
+        try:
+            disk.rename(source, target, wait=False)
+        except OSError as error:
+            if isinstance(error, FileNotFoundError) and target.endswith(DELETED_SUFFIX):
+                continue  # never written, or just removed by the job of `index_writes`
+            if is_busy(error) and done:
+                _undo(disk, done)
+            raise
+        done.append((source, target))
+    return [target for _, target in done if target.endswith(DELETED_SUFFIX)]
+
+
+def _undo(disk: Disk, renames: list[tuple[str, str]]) -> None:
+    try:
+        for source, target in reversed(renames):
+            disk.rename(target, source)
+        disk.fsync_directory(renames[0][0].rpartition("/")[0])  # or a power cut could keep only the first renames
+    except OSError as error:
+        # Not EBUSY: the files are as after a crash, and only the next start can go on with them.
+        raise OSError(errno.EIO, f"cannot undo a rename: {error.strerror}", error.filename) from error
 
 
 def _legacy_header(message: Buffer) -> BatchHeader:

@@ -54,9 +54,9 @@ class Segments:
         self._base_offsets.append(segment.base_offset)
 
     def close(self) -> None:
-        """Close the files of all segments."""
+        """Close and unmap the files of all segments."""
         for segment in self._segments:
-            segment.close()
+            segment.close_and_unmap()
 
     def remove(self, segments: list[LogSegment]) -> None:
         gone = {segment.base_offset for segment in segments}

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.log.dirs import future_log
+from klamm.log.disk.log_dir import FileInUse
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -177,6 +178,8 @@ class LogDirMoves:
                 if self._move_some(key, known, current):
                     delay_ms = 0
                     break  # one at a time, so that the first ones are complete early
+            except FileInUse:
+                pass  # the next check tries again
             except KafkaError as error:
                 log.warning("cannot move %s-%d: %s", *key, error.message)
                 self.forget(*key)

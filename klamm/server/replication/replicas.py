@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.uuids import LOST_DIR, uuid_text
-from klamm.log.disk.log_dir import TooManyOpenFiles
+from klamm.log.disk.log_dir import FileInUse, TooManyOpenFiles
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.metadata.image.topics import TopicIdPartition
 from klamm.runtime.reply import Reply
@@ -146,6 +146,9 @@ class Replicas(ReplicaIndex):
         if key not in self._led_by_id and key not in self._followed_by_id:
             while (deletion := self._log_dirs.settling(tp.name, tp.partition_id)) is not None:
                 yield deletion
+                if deletion.error is not None:  # other partitions do not wait for a file in use
+                    self._open_later(tp)
+                    return
         name = f"{tp.name}-{tp.partition_id}"
         become = self._lead if registration.leader == self._node_id else self._follow
         self._guarded(name, lambda: become(image, tp, registration))
@@ -295,9 +298,10 @@ class Replicas(ReplicaIndex):
             opened = self._log_dirs.create(*key, tp.topic_id, config, directory, is_refill=tp in self._refilling)
         except TooManyOpenFiles as error:
             log.warning("cannot open %s-%d yet, retrying: %s", *key, error.message)
-            self._unopened.add(tp)
-            if self._retry_timer is None:
-                self._retry_timer = self._log_dirs.runtime.clock.call_later(_RETRY_MS, self._retry)
+            self._open_later(tp)
+            return None
+        except FileInUse:  # the log directory has logged it
+            self._open_later(tp)
             return None
         except KafkaError as error:
             log.error("cannot open %s-%d: %s", *key, error.message)
@@ -305,6 +309,11 @@ class Replicas(ReplicaIndex):
             return None
         self._offline.pop(key, None)
         return opened
+
+    def _open_later(self, tp: TopicIdPartition) -> None:
+        self._unopened.add(tp)
+        if self._retry_timer is None:
+            self._retry_timer = self._log_dirs.runtime.clock.call_later(_RETRY_MS, self._retry)
 
     def _retry(self) -> None:
         self._retry_timer = None

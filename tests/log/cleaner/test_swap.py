@@ -32,12 +32,12 @@ class StoppingDisk(MemoryDisk):
                 raise Stopped
             self.left -= 1
 
-    def rename(self, source: str, target: str) -> None:
+    def rename(self, source: str, target: str, *, wait: bool = True) -> None:
         if "/t-0/" in source:
             self._change()
         super().rename(source, target)
 
-    def remove(self, path: str) -> None:
+    def remove(self, path: str, *, wait: bool = True) -> None:
         if "/t-0/" in path and self.exists(path):
             self._change()
         super().remove(path)

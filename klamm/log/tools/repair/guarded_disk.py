@@ -26,11 +26,11 @@ class GuardedDisk(RealDisk):
         file = super().open(path, create=create)
         return _GuardedFile(file, self._actions) if path.endswith(LOG_SUFFIX) else file
 
-    def remove(self, path: str) -> None:
+    def remove(self, path: str, *, wait: bool = True) -> None:
         if path.endswith(LOG_SUFFIX) and self.exists(path) and self.size(path):
             self._actions.move_file(path, "recovery does not use it")
         else:
-            super().remove(path)
+            super().remove(path, wait=wait)
 
 
 class _GuardedFile(RealFile):
