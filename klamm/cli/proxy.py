@@ -13,6 +13,7 @@ from typing import IO, TYPE_CHECKING
 
 from klamm.cli.ready_file import prepare_ready_file, write_ready
 from klamm.launch.own_files import has_other_data, is_trace
+from klamm.system.calls import SYSTEM
 from klamm.system.processes import on_stop, on_user_signal
 
 if TYPE_CHECKING:
@@ -291,11 +292,13 @@ class _Output:
 
 
 async def _run_until_stopped(args: argparse.Namespace, proxy: Proxy, clock: Clock, record: IO[str] | None) -> None:
-    """Print the address, and wait for a signal to stop. SIGUSR1 releases what `hold` rules hold."""
+    """Print the address, and wait for a signal to stop. SIGUSR1 or Ctrl-Break releases what `hold` rules hold."""
     stop = asyncio.Event()
     on_stop(stop.set)
     if proxy.faults is not None:
         on_user_signal(proxy.faults.release)
+        if any(rule.do == "hold" for rule in proxy.faults.rules.rules):
+            SYSTEM.on_break_key(asyncio.get_running_loop(), proxy.faults.release)
     if args.ready_file:
         write_ready(args.ready_file, {"bootstrap_servers": proxy.address})
     listening = {"event": "listening", "address": proxy.address, "to": args.to}

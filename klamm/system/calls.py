@@ -98,6 +98,9 @@ class System(Protocol):
     def on_user_signal(self, loop: asyncio.AbstractEventLoop, callback: Callable[[], object], /) -> None:
         """Call `callback` for SIGUSR1, or what stands for it."""
 
+    def on_break_key(self, loop: asyncio.AbstractEventLoop, callback: Callable[[], object], /) -> None:
+        """After `on_stop`: Ctrl-Break calls `callback` instead. Only Windows has it, where users send no signals."""
+
     def send_user_signal(self, pid: int, /) -> None:
         """Have another process call the callback of its `on_user_signal`."""
 

@@ -175,6 +175,10 @@ def on_user_signal(loop: asyncio.AbstractEventLoop, callback: Callable[[], objec
     loop.add_signal_handler(signal.SIGUSR1, callback)
 
 
+def on_break_key(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
+    """Nothing: terminals have no such key."""
+
+
 def send_user_signal(pid: int) -> None:
     os.kill(pid, signal.SIGUSR1)
 

@@ -63,7 +63,7 @@ _FILE_END_OF_FILE_INFO: Final = 6
 _LOCK_AT_ONCE, _LOCK_EXCLUSIVE = 1, 2
 _SHARING_VIOLATION, _LOCK_VIOLATION = 32, 33
 _WAIT_TIMEOUT, _INFINITE = 0x102, 0xFFFFFFFF
-_CTRL_C, _CTRL_BREAK = 0, 1
+_CTRL_C, _CTRL_BREAK, _CTRL_CLOSE = 0, 1, 2
 
 _POLL_S: Final = 0.02
 _OPEN_ATTEMPTS: Final = 50
@@ -238,14 +238,21 @@ _console_handlers: Final[list[object]] = []
 
 
 def on_stop(loop: asyncio.AbstractEventLoop, stop: Callable[[], None], interrupt: Callable[[], None]) -> None:
+    _on_console_events(loop, {_CTRL_C: interrupt, _CTRL_BREAK: stop, _CTRL_CLOSE: stop})
+
+
+def on_break_key(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
+    _on_console_events(loop, {_CTRL_BREAK: callback})
+
+
+def _on_console_events(loop: asyncio.AbstractEventLoop, callbacks: Mapping[int, Callable[[], object]]) -> None:
     def handle(event: int) -> bool:
-        try:
-            loop.call_soon_threadsafe(interrupt if event == _CTRL_C else stop)
-        except RuntimeError:  # the loop is closed
+        """On a new thread. False passes the event on to earlier handlers."""
+        if event not in callbacks or loop.is_closed():
             return False
-        if event not in (_CTRL_C, _CTRL_BREAK):
-            # The window is being closed. Windows ends the process when this returns, or after five seconds.
-            threading.Event().wait()
+        loop.call_soon_threadsafe(callbacks[event])
+        if event == _CTRL_CLOSE:
+            threading.Event().wait()  # Windows ends the process when this returns, or after five seconds
         return True
 
     _console_handlers.append(_ConsoleHandler(handle))
