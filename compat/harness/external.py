@@ -19,6 +19,7 @@ from compat.kit.guard.rules import Guard, new_prefix
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from klamm.system.calls import SYSTEM
 
 _ANSWER_TIMEOUT_S = 10.0
 DISPOSABLE_HELP = "allow everything on a running server, also changes to its settings, ACLs, users and other topics"
@@ -26,7 +27,7 @@ DISPOSABLE_HELP = "allow everything on a running server, also changes to its set
 
 def interrupt_on_signals() -> None:
     """Treat SIGTERM and SIGHUP like Ctrl-C, so that a run still cleans up."""
-    for number in (signal.SIGTERM, signal.SIGHUP):
+    for number in SYSTEM.STOP_SIGNALS:
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, _interrupt)
 

@@ -7,18 +7,19 @@ absent: it is resolved beside its place and then renamed.
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import os
 import shutil
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from klamm.kproto.release import KAFKA_VERSION
+from klamm.system.calls import SYSTEM
 
 ROOT = Path(__file__).resolve().parents[2]
 POMS = Path(__file__).resolve().parent / "pom"
@@ -27,6 +28,7 @@ KAFKA = f"kafka-{KAFKA_VERSION}"
 OLD_CLIENTS = "kafka-clients-2.8.2"
 
 _MAVEN_TIMEOUT_S = 900
+_LOCK_PAUSE_S = 0.05
 _STAMP = "pom.sha256"
 
 
@@ -53,7 +55,8 @@ def program(name: str) -> str:
 def cache_lock(name: str) -> Iterator[None]:
     """Only one process at a time makes the cache entry `name`: pytest-xdist workers ask for it together."""
     with open(cache_dir() / f"{name}.lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+        while not SYSTEM.lock_file(lock.fileno()):
+            time.sleep(_LOCK_PAUSE_S)
         yield
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import atexit
 import hashlib
 import json
+import os
 import shutil
 import signal
 import socket
@@ -29,6 +30,8 @@ from compat.harness.ports import free_port
 
 START_TIMEOUT_S = 90.0
 STOP_TIMEOUT_S = 60.0
+PYTHON = os.environ.get("KLAMM_PYTHON") or sys.executable
+"""The Python that runs klamm."""
 
 # One-node settings: a cluster of one cannot hold three replicas of the internal topics, and no test wants to wait three
 # seconds for other members of a group. klamm's test profile has the same values.
@@ -284,7 +287,7 @@ class KlammTarget(ProcessTarget):
 
     name = "klamm"
 
-    def __init__(self, overrides: Mapping[str, str] | None = None, python: str = sys.executable,
+    def __init__(self, overrides: Mapping[str, str] | None = None, python: str = PYTHON,
                  directory: Path | None = None) -> None:  # fmt: skip
         super().__init__(directory)
         self.overrides = dict(overrides or {})

@@ -13,6 +13,7 @@ from compat.kit.guard.client import Client, Server, error_codes
 from compat.kit.guard.rules import GROUP_CONFIG, Guard, Refused
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.system.calls import SYSTEM
 
 TIMEOUT_S: Final = 90.0
 _PAUSE_S: Final = 0.3
@@ -39,7 +40,7 @@ def clean_up(server: Server) -> None:
 def _uninterrupted() -> Iterator[None]:
     """A second Ctrl-C must not leave the work half done. It has a deadline."""
     is_main = threading.current_thread() is threading.main_thread()
-    numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP) if is_main else ()
+    numbers = (signal.SIGINT, *SYSTEM.STOP_SIGNALS) if is_main else ()
     before = {number: signal.signal(number, signal.SIG_IGN) for number in numbers}
     try:
         yield
