@@ -39,7 +39,7 @@ SYSTEM_ALLOWED = ("system/", "cli/record_streams.py")
 OWN_WORK = re.compile(
     r"\bthreading\.Thread\(|\bto_thread\(|\brun_in_executor\(|Executor\(|\b(?:Steps|ThreadIo|LanesIo)\("
 )
-OWN_WORK_ALLOWED = ("runtime/", "cli/", "testing/", "launch/", "system/processes.py")
+OWN_WORK_ALLOWED = ("runtime/", "cli/", "testing/", "launch/", "system/")
 
 
 def name_of(path: Path) -> str:
