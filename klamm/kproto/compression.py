@@ -1,14 +1,17 @@
 """The compression codecs of record batches: gzip, snappy, lz4 and zstd, in Kafka's formats.
 
-Libraries are imported when first used. Output beyond `size_bytes_max` is an error before it is in memory, and a size in
-the data is only used if the compressed bytes can hold that much.
+Libraries are imported when first used. `lz4` and `zstandard` have no wheels for some platforms, where `cramjam` takes
+their place. Output beyond `size_bytes_max` is an error before it is in memory, and a size in the data is only used if
+the compressed bytes can hold that much.
 """
 
 from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
-from typing import Final
+from functools import cache
+from importlib import import_module
+from typing import Any, Final
 
 from klamm.kproto import errors
 
@@ -31,9 +34,13 @@ _XERIAL_MAGIC: Final = b"\x82SNAPPY\x00"
 _XERIAL_HEADER: Final = _XERIAL_MAGIC + struct.pack(">ii", 1, 1)
 _XERIAL_BLOCK: Final = 32 * 1024  # the block size of snappy-java's stream
 _LZ4_MAGIC: Final = b"\x04\x22\x4d\x18"
+_LZ4_HIGH_LEVEL_MIN: Final = 3
+_LZ4_BLOCK: Final = 64 * 1024
+_LZ4_UNCOMPRESSED: Final = 1 << 31
 _ZSTD_BLOCK_MAX: Final = 128 * 1024
 _ZSTD_PIECE: Final = 4096
 _PART: Final = 1024 * 1024
+_OUTPUT_IS_FULL: Final = "failed to write whole buffer"  # in an error of cramjam
 _INT32: Final = struct.Struct(">i")
 
 
@@ -57,6 +64,23 @@ class DecompressedTooLarge(CompressionError):
     """The decompressed data exceeds the limit."""
 
 
+@cache
+def library(name: str) -> Any:
+    """A library that klamm can do without; None if it is not installed."""
+    try:
+        return import_module(name)
+    except ImportError:
+        return None
+
+
+def _cramjam(codec_name: str) -> Any:
+    try:
+        import cramjam
+    except ImportError as error:
+        raise CompressionError(f"{codec_name} needs the Python package cramjam: {error}") from None
+    return cramjam
+
+
 def codec_id(name: str) -> int:
     """The id of a codec from its name. Raises UnknownCompression."""
     try:
@@ -77,23 +101,9 @@ def compress(codec: int, data: _Bytes, level: int | None = None) -> bytes:
     if codec == SNAPPY:
         return _compress_snappy(memoryview(data))
     if codec == LZ4:
-        import lz4.frame
-
-        # Kafka uses the fast compressor for 9, its default, and the high-compression one for all other levels.
-        fast = level is None or level == 9
-        packed: bytes = lz4.frame.compress(
-            data,
-            compression_level=0 if fast or level is None else max(level, lz4.frame.COMPRESSIONLEVEL_MINHC),
-            block_size=lz4.frame.BLOCKSIZE_MAX64KB,
-            block_linked=False,
-            content_checksum=False,
-            store_size=False,
-        )
-        return packed
+        return _compress_lz4(data, level)
     if codec == ZSTD:
-        import zstandard
-
-        return zstandard.ZstdCompressor(level=3 if level is None else level).compress(data)
+        return _compress_zstd(data, 3 if level is None else level)
     raise UnknownCompression(f"unknown compression type id {codec}")
 
 
@@ -171,8 +181,7 @@ def _decompress_gzip(data: memoryview, size_bytes_max: int) -> Iterator[bytes]:
 
 
 def _compress_snappy(data: memoryview) -> bytes:
-    import cramjam
-
+    cramjam = _cramjam("snappy")
     parts = [_XERIAL_HEADER]
     for start in range(0, len(data), _XERIAL_BLOCK):
         block = bytes(cramjam.snappy.compress_raw(data[start : start + _XERIAL_BLOCK]))
@@ -206,8 +215,7 @@ def _decompress_snappy(data: memoryview, size_bytes_max: int) -> Iterator[bytes]
 
 
 def _snappy_block(block: memoryview, room: int, size_bytes_max: int) -> bytes:
-    import cramjam
-
+    cramjam = _cramjam("snappy")
     try:
         size = cramjam.snappy.decompress_raw_len(block)
         if size > 22 * len(block):  # the best compression is a three-byte copy of 64 bytes
@@ -219,15 +227,47 @@ def _snappy_block(block: memoryview, room: int, size_bytes_max: int) -> bytes:
         raise CompressionError(f"damaged snappy data: {error}") from None
 
 
+def _compress_lz4(data: _Bytes, level: int | None) -> bytes:
+    # Kafka uses the fast compressor for 9, its default, and the high-compression one for all other levels.
+    level = 0 if level is None or level == 9 else max(level, _LZ4_HIGH_LEVEL_MIN)
+    if (frame := library("lz4.frame")) is None:
+        return _compress_lz4_with_cramjam(memoryview(data), level)
+    packed: bytes = frame.compress(
+        data,
+        compression_level=level,
+        block_size=frame.BLOCKSIZE_MAX64KB,
+        block_linked=False,
+        content_checksum=False,
+        store_size=False,
+    )
+    return packed
+
+
+def _compress_lz4_with_cramjam(data: memoryview, level: int) -> bytes:
+    """The frames of cramjam have checksums, which Kafka's producers leave out. So it only compresses the blocks."""
+    compress_block = _cramjam("lz4").lz4.compress_block
+    mode = {"mode": "high_compression", "compression": level} if level else {}
+    parts = [_lz4_header(0x60, 0x40)]  # independent blocks of 64 KB
+    for start in range(0, len(data), _LZ4_BLOCK):
+        plain = data[start : start + _LZ4_BLOCK]
+        block = bytes(compress_block(plain, store_size=False, **mode))
+        size = len(block)
+        if size >= len(plain):
+            block, size = bytes(plain), len(plain) | _LZ4_UNCOMPRESSED
+        parts += (size.to_bytes(4, "little"), block)
+    return b"".join([*parts, bytes(4)])
+
+
 def _decompress_lz4(data: bytes, size_bytes_max: int, ignore_header_checksum: bool) -> Iterator[bytes]:
     """Read one frame; bytes after it are ignored. As in Kafka, blocks must be independent, without a dictionary."""
-    import lz4.frame
-
     if len(data) < 7 or data[:4] != _LZ4_MAGIC or data[4] & 0xE3 != 0x60:
         raise CompressionError("not an lz4 frame with independent blocks")
     if ignore_header_checksum:
         data = _with_lz4_header_checksum(data)
-    stream = lz4.frame.LZ4FrameDecompressor()
+    if (frame := library("lz4.frame")) is None:
+        yield from _decompress_with_cramjam("lz4", _first_lz4_frame(data), size_bytes_max)
+        return
+    stream = frame.LZ4FrameDecompressor()
     room = size_bytes_max
     step = min(max(64 * 1024, 8 * len(data)), _PART)  # the library allocates the whole limit: begin small
     try:
@@ -246,17 +286,39 @@ def _decompress_lz4(data: bytes, size_bytes_max: int, ignore_header_checksum: bo
         raise CompressionError(f"damaged lz4 data: {error}") from None
 
 
+def _first_lz4_frame(data: bytes) -> memoryview:
+    """Some versions of cramjam would go on after it."""
+    flags = data[4]
+    position = 15 if flags & 8 else 7
+    while size := int.from_bytes(data[position : position + 4], "little"):
+        position += size % _LZ4_UNCOMPRESSED + (8 if flags & 16 else 4)  # a block may end with a checksum
+    return memoryview(data)[: position + (8 if flags & 4 else 4)]  # and so may the frame
+
+
 def _with_lz4_header_checksum(data: bytes) -> bytes:
     """Replace the header by one with a valid checksum and without the content size."""
-    import lz4.frame
-
     flags = data[4]
     if data[5] & 0x8F or data[5] < 0x40:
         raise CompressionError("lz4 frame with an unknown block size")
-    header: bytes = lz4.frame.LZ4FrameCompressor(
-        block_size=data[5] >> 4, block_linked=False, content_checksum=bool(flags & 4), block_checksum=bool(flags & 16)
-    ).begin()
-    return header + data[15 if flags & 8 else 7 :]
+    return _lz4_header(flags & ~8, data[5]) + data[15 if flags & 8 else 7 :]
+
+
+def _lz4_header(flags: int, block_size: int) -> bytes:
+    """The header of a frame without a content size. It ends with the second byte of the xxHash32 of its arguments."""
+    mask, value = 0xFFFFFFFF, 0x165667B1 + 2
+    for byte in (flags, block_size):
+        value = (value + byte * 0x165667B1) & mask
+        value = (value << 11 | value >> 21) * 0x9E3779B1 & mask
+    value = (value ^ value >> 15) * 0x85EBCA77 & mask
+    value = (value ^ value >> 13) * 0xC2B2AE3D & mask
+    return _LZ4_MAGIC + bytes((flags, block_size, (value ^ value >> 16) >> 8 & 255))
+
+
+def _compress_zstd(data: _Bytes, level: int) -> bytes:
+    if (zstandard := library("zstandard")) is None:
+        return bytes(_cramjam("zstd").zstd.compress(data, level))
+    packed: bytes = zstandard.ZstdCompressor(level=level).compress(data)
+    return packed
 
 
 def _decompress_zstd(data: memoryview, size_bytes_max: int) -> Iterator[bytes]:
@@ -265,9 +327,10 @@ def _decompress_zstd(data: memoryview, size_bytes_max: int) -> Iterator[bytes]:
     It returns all output of a call at once. So each call gets little enough input that the output fits even with the
     best compression: repeat blocks of 128 KB in four bytes. Pieces are smaller while the compression is high.
     """
-    import zstandard
-
     if not data:  # as in Kafka, no frame means no bytes
+        return
+    if (zstandard := library("zstandard")) is None:
+        yield from _decompress_with_cramjam("zstd", data, size_bytes_max)
         return
     context = zstandard.ZstdDecompressor()
     stream = context.decompressobj()
@@ -291,3 +354,28 @@ def _decompress_zstd(data: memoryview, size_bytes_max: int) -> Iterator[bytes]:
         raise CompressionError(f"damaged zstd data: {error}") from None
     if not stream.eof:
         raise CompressionError("the zstd data is truncated")
+
+
+def _decompress_with_cramjam(codec_name: str, data: _Bytes, size_bytes_max: int) -> Iterator[bytes]:
+    """cramjam cannot continue when its output is full. So each attempt starts again with four times the room, and
+    yields what the one before did not reach: a reader that stops early has caused little work."""
+    cramjam = _cramjam(codec_name)
+    output = bytearray()
+    room = min(max(16 * 1024, 8 * len(data)), _PART)
+    while True:
+        done, room = len(output), min(room, size_bytes_max + 1)
+        while len(output) < room:  # one large allocation would block other threads
+            output += bytes(min(room - len(output), _PART))
+        try:
+            size, is_complete = getattr(cramjam, codec_name).decompress_into(data, output), True
+        except cramjam.DecompressionError as error:
+            if _OUTPUT_IS_FULL not in str(error):
+                raise CompressionError(f"damaged {codec_name} data: {error}") from None
+            size, is_complete = room, False
+        if size > size_bytes_max:
+            raise _too_large(size_bytes_max)
+        for start in range(done, size, _PART):
+            yield bytes(memoryview(output)[start : min(start + _PART, size)])
+        if is_complete:
+            return
+        room *= 4

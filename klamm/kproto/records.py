@@ -73,8 +73,10 @@ _new = tuple.__new__
 
 def _load_crc32c(data: RecordBytes, value: int = 0) -> int:
     global crc32c
-    from crc32c import crc32c as loaded
-
+    if (library := codecs.library("crc32c")) is None:
+        from klamm.kproto.crc32c_fallback import crc32c as loaded
+    else:
+        loaded = library.crc32c
     crc32c = loaded
     return crc32c(data, value)
 

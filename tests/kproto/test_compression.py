@@ -12,9 +12,7 @@ import zlib
 from pathlib import Path
 
 import cramjam
-import lz4.frame
 import pytest
-import zstandard
 
 import klamm
 from klamm.kproto import compression, errors
@@ -128,21 +126,22 @@ def test_snappy_forms() -> None:
 
 
 def test_lz4_forms() -> None:
+    lz4 = pytest.importorskip("lz4.frame")
     packed = compress(LZ4, TEXT)
     assert packed[:6] == bytes.fromhex("04224d186040")
     assert decompress(LZ4, packed + b"what follows a frame is ignored") == TEXT
     for keywords in (
         {"block_linked": False, "content_checksum": True, "block_checksum": True, "store_size": True},
-        {"block_linked": False, "block_size": lz4.frame.BLOCKSIZE_MAX4MB},
+        {"block_linked": False, "block_size": lz4.BLOCKSIZE_MAX4MB},
     ):
-        frame = lz4.frame.compress(TEXT, **keywords)
+        frame = lz4.compress(TEXT, **keywords)
         assert decompress(LZ4, frame) == TEXT
         at = 14 if frame[4] & 8 else 6
         wrong = frame[:at] + bytes((frame[at] ^ 0x9A,)) + frame[at + 1 :]
         assert decompress(LZ4, wrong, ignore_lz4_header_checksum=True) == TEXT
         with pytest.raises(CompressionError):
             decompress(LZ4, wrong)
-    for refused in (lz4.frame.compress(TEXT, block_linked=True), b"\x50\x2a\x4d\x18\x60\x00\x00\x00", b"", b"\x04"):
+    for refused in (lz4.compress(TEXT, block_linked=True), b"\x50\x2a\x4d\x18\x60\x00\x00\x00", b"", b"\x04"):
         for ignore in (False, True):
             with pytest.raises(CompressionError):
                 decompress(LZ4, refused, ignore_lz4_header_checksum=ignore)
@@ -151,6 +150,7 @@ def test_lz4_forms() -> None:
 
 
 def test_zstd_frames_without_a_size_and_one_after_another() -> None:
+    zstandard = pytest.importorskip("zstandard")
     stream = zstandard.ZstdCompressor(write_content_size=False).compressobj()
     frame = stream.compress(TEXT) + stream.flush()
     assert zstandard.get_frame_parameters(frame).content_size in (0, zstandard.CONTENTSIZE_UNKNOWN)
@@ -188,7 +188,9 @@ def claim():
     return b"\\xff\\xff\\xff\\xff\\x0f" + bytes(1 << 20)
 bombs = [(c.GZIP, gz()), (c.SNAPPY, snappy()), (c.SNAPPY, claim()), (c.LZ4, frame()), (c.ZSTD, zstd())]
 before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-for codec, data in bombs:
+for number, (codec, data) in enumerate(bombs + bombs[-2:]):
+    if number == len(bombs):
+        c.library = lambda name: None  # the last two again, with cramjam
     assert len(data) < 25 << 20
     try:
         c.decompress(codec, data, 4 << 20)
@@ -204,6 +206,7 @@ print(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before)
 @pytest.mark.slow
 def test_bombs_take_no_more_memory_than_the_limit_allows() -> None:
     """Five times 400 MB in at most 20 MB, decompressed with a limit of 4 MB."""
+    pytest.importorskip("lz4")
     root = Path(klamm.__file__).parents[1]
     done = subprocess.run([sys.executable, "-c", BOMBS], cwd=root, check=True, capture_output=True, text=True)
     grown_kb = int(done.stdout)
