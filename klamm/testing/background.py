@@ -23,6 +23,7 @@ from klamm.system.shared_process import sharing_process
 if TYPE_CHECKING:
     from klamm.launch.spec import ClusterSpec
 
+_real_lock: Final = threading.Lock
 TIMEOUT_S: Final = 30.0
 _QUICK: Final[Mapping[str, str]] = {
     # Kafka's timeouts of seconds are for networks; these nodes share a machine.
@@ -108,7 +109,12 @@ class Background:
 
     def _call(self, work: Coroutine[Any, Any, None]) -> None:
         assert self._loop is not None
-        asyncio.run_coroutine_threadsafe(work, self._loop).result()
+        running = _real_lock()
+        running.acquire()
+        done = asyncio.run_coroutine_threadsafe(work, self._loop)
+        done.add_done_callback(lambda _: running.release())
+        running.acquire()  # if gevent has patched the process since the start, `result` would wait for a greenlet
+        done.result()
 
     def _end(self, timeout_s: float | None) -> None:
         self._is_stopped = True

@@ -262,6 +262,7 @@ class Cluster:
                 runs_it = Host
             with fake_files.paused():
                 background = self._background = runs_it(self._spec, as_processes=bool(self._process))
+            fake_files.prepare_when_imported()
             self._owner = os.getpid()
             self._nodes = {node_id: ClusterNode(background, node) for node_id, node in background.nodes().items()}
         return self

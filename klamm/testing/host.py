@@ -16,12 +16,12 @@ import threading
 from base64 import b64decode, b64encode
 from typing import IO, TYPE_CHECKING, Any, Final
 
+from klamm.launch.spec import ClusterSpec
 from klamm.system import processes
 from klamm.system.calls import SYSTEM
 from klamm.testing.background import TIMEOUT_S, Background, ClusterError, NodeStatus
 
 if TYPE_CHECKING:
-    from klamm.launch.spec import ClusterSpec
     from klamm.presets.preset import Preset
 
 _ARGUMENTS: Final = ("-P", "-m", "klamm.testing.host")
@@ -46,7 +46,8 @@ class Host:
         self._numbers, self._results = itertools.count(), dict[int, Any]()
         self._writing, self._reading = threading.Lock(), threading.Lock()
         try:
-            self.preset: Preset | None = self._call("start", spec, as_processes)
+            # Not the class: pickle refuses it if pyfakefs has unloaded its module.
+            self.preset: Preset | None = self._call("start", tuple(spec), as_processes)
             self._nodes: dict[int, NodeStatus] = self._call("nodes")
         except BaseException:
             self._close()
@@ -143,7 +144,7 @@ def main() -> None:
         result: object
         try:
             if method == "start":
-                started.append(Background(arguments[0], as_processes=arguments[1]))
+                started.append(Background(ClusterSpec(*arguments[0]), as_processes=arguments[1]))
                 result = started[0].preset
             else:
                 result = getattr(started[0], method)(*arguments)

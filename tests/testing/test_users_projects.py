@@ -64,3 +64,31 @@ def test_pytest_can_choose_a_child_process(tmp_path, way):
     (tmp_path / "test_it.py").write_text(test)
     (tmp_path / "pytest.ini").write_text("[pytest]\n" + "klamm_process = true" * (way == "ini"))
     assert "1 passed" in run(tmp_path, *["--klamm-process"] * (way == "option"))
+
+
+LATE = """
+from clients import use
+from klamm.testing import Cluster
+with Cluster() as cluster:
+    {}
+    use(cluster)
+    cluster.nodes[1].restart()
+    {}
+with Cluster() as cluster:
+    use(cluster)
+"""
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(
+    ("patch", "undo"),
+    [
+        ("from pyfakefs.fake_filesystem_unittest import Patcher; Patcher().setUp()", "Patcher().tearDown()"),
+        ("from gevent import monkey; monkey.patch_all()", ""),
+        ("import time_machine; time_machine.travel(0, tick=False).start()", ""),
+    ],
+    ids=["pyfakefs", "gevent", "time-machine"],
+)
+def test_a_library_that_is_imported_while_a_cluster_runs(tmp_path, patch, undo):
+    shutil.copy(HERE / "clients.py", tmp_path)
+    subprocess.run([sys.executable, "-c", LATE.format(patch, undo)], cwd=tmp_path, timeout=60, check=True)

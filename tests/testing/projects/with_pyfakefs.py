@@ -14,7 +14,7 @@ CODECS = ("gzip", "snappy", "lz4", "zstd")
 def on_disk(tmp_path):
     from klamm.testing import Cluster
 
-    with Cluster(data_dir=tmp_path, config={"offsets.topic.num.partitions": 1}) as cluster:
+    with Cluster(data_dir=tmp_path, secure="tls,oauth", config={"offsets.topic.num.partitions": 1}) as cluster:
         yield cluster
 
 

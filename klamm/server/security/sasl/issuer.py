@@ -6,9 +6,9 @@ import urllib.error
 import urllib.request
 from collections.abc import Mapping
 from http.client import HTTPException
-from pathlib import Path
 from typing import Final
 
+from klamm.log.disk.disk import RealDisk
 from klamm.server.config.values import ConfigError, split_list
 from klamm.system.paths import of_file_url
 from klamm.system.text_files import decode_leniently
@@ -45,7 +45,7 @@ class Issuer:
         """The file, or the response to a GET, or to a POST of `form`. It blocks. Raises ValueError."""
         try:
             if self.is_file:
-                return decode_leniently(Path(of_file_url(self.url)).read_bytes())
+                return decode_leniently(RealDisk().read(of_file_url(self.url)))
             request = urllib.request.Request(self.url, form, {"Accept": "application/json", **(headers or {})})
             with urllib.request.urlopen(request, timeout=_TIMEOUT_S, context=self._tls) as response:
                 return decode_leniently(response.read(_RESPONSE_BYTES_MAX))
