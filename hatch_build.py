@@ -2,12 +2,17 @@
 
 KLAMM_PURE_PYTHON=1 builds without it; KLAMM_REQUIRE_NATIVE=1 makes a build fail that cannot have it. The extension
 keeps to Python's stable ABI, so that one wheel a platform serves all versions. An editable installation has it beside
-its source.
+its source. `make wheels` compiles the extension itself, and passes its file and platform in KLAMM_MODULE and
+KLAMM_PLATFORM.
+
+The hook also adds a dependency that pyproject.toml cannot express: `lz4` has wheels for Linux with glibc, but not with
+musl, and no environment marker tells the two apart.
 """
 
 from __future__ import annotations
 
 import os
+import platform
 import shlex
 import shutil
 import subprocess
@@ -20,10 +25,17 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 SOURCE = "klamm/native/_record_walk.c"
 EXTENSION = "klamm/native/_record_walk.abi3.so"
+OPTIONS = ["-std=c11", "-O2", "-fPIC", "-DPy_LIMITED_API=0x030B0000"]
+LZ4 = "lz4>=4.3; python_version < '3.15' and (platform_machine == 'x86_64' or platform_machine == 'aarch64')"
 
 
 class NativePart(BuildHookInterface[Any]):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
+        if is_for_glibc():
+            build_data["dependencies"].append(LZ4)
+        if module := os.environ.get("KLAMM_MODULE"):
+            include(build_data, Path(module), os.environ["KLAMM_PLATFORM"])
+            return
         root = Path(self.root)
         is_editable = version == "editable"
         target = root / EXTENSION if is_editable else Path(self.directory) / "native" / Path(EXTENSION).name
@@ -35,13 +47,23 @@ class NativePart(BuildHookInterface[Any]):
             self.app.display_warning(f"klamm is built without its native part: {reason}")
             return
         if not is_editable:
-            build_data["force_include"][str(target)] = EXTENSION
-            build_data["pure_python"] = False
-            platform = sysconfig.get_platform().replace("-", "_").replace(".", "_")
-            build_data["tag"] = f"cp311-abi3-{platform}"
+            include(build_data, target, sysconfig.get_platform().replace("-", "_").replace(".", "_"))
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
         shutil.rmtree(Path(self.directory) / "native", ignore_errors=True)
+
+
+def include(build_data: dict[str, Any], module: Path, platform_tag: str) -> None:
+    build_data["force_include"][str(module)] = f"klamm/native/{module.name}"
+    build_data["pure_python"] = False
+    build_data["tag"] = f"cp311-abi3-{platform_tag}"
+
+
+def is_for_glibc() -> bool:
+    """A wheel is for the machine that builds it, unless it is to be for any machine or for a named platform."""
+    if os.environ.get("KLAMM_MODULE"):
+        return os.environ["KLAMM_PLATFORM"].startswith("manylinux")
+    return not os.environ.get("KLAMM_PURE_PYTHON") and platform.libc_ver()[0] == "glibc"
 
 
 def why_not() -> str:
@@ -66,7 +88,7 @@ def build(source: Path, target: Path) -> str:
     if not found:
         return "there is no C compiler"
     target.parent.mkdir(parents=True, exist_ok=True)
-    options = ["-std=c11", "-O2", "-fPIC", "-DPy_LIMITED_API=0x030B0000", f"-I{sysconfig.get_path('include')}"]
+    options = [*OPTIONS, f"-I{sysconfig.get_path('include')}"]
     options += ["-bundle", "-undefined", "dynamic_lookup"] if sys.platform == "darwin" else ["-shared"]
     beside = target.with_suffix(f".{os.getpid()}")
     command = [*found[0], *options, str(source), "-o", str(beside)]

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 ROOT = Path(__file__).parents[1]
+PURE = {"force_include": {}, "pure_python": True, "dependencies": []}
 
 
 @pytest.fixture
@@ -26,7 +27,7 @@ def run(hook: Any, tmp_path: Path, version: str = "standard") -> tuple[dict[str,
     class App:
         display_warning = staticmethod(warnings.append)
 
-    build_data: dict[str, Any] = {"force_include": {}, "pure_python": True}
+    build_data: dict[str, Any] = {"force_include": {}, "pure_python": True, "dependencies": []}
     built = hook.NativePart(str(ROOT), {}, None, None, str(tmp_path), "wheel", App())
     built.initialize(version, build_data)
     return build_data, warnings
@@ -36,8 +37,9 @@ def test_without_a_compiler_the_wheel_is_pure(hook: Any, tmp_path: Path, monkeyp
     monkeypatch.delenv("KLAMM_PURE_PYTHON", raising=False)
     monkeypatch.delenv("KLAMM_REQUIRE_NATIVE", raising=False)
     monkeypatch.setattr(hook, "compilers", list)
+    monkeypatch.setattr(hook, "is_for_glibc", lambda: False)
     build_data, warnings = run(hook, tmp_path)
-    assert build_data == {"force_include": {}, "pure_python": True}
+    assert build_data == PURE
     assert len(warnings) == 1 and "no C compiler" in warnings[0]
     monkeypatch.setenv("KLAMM_REQUIRE_NATIVE", "1")
     with pytest.raises(RuntimeError, match="no C compiler"):
@@ -46,7 +48,7 @@ def test_without_a_compiler_the_wheel_is_pure(hook: Any, tmp_path: Path, monkeyp
 
 def test_built_without_the_native_part_on_request(hook: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("KLAMM_PURE_PYTHON", "1")
-    assert run(hook, tmp_path)[0] == {"force_include": {}, "pure_python": True}
+    assert run(hook, tmp_path)[0] == PURE
 
 
 def test_a_failed_compilation_leaves_nothing_behind(hook: Any, tmp_path: Path) -> None:
@@ -56,3 +58,21 @@ def test_a_failed_compilation_leaves_nothing_behind(hook: Any, tmp_path: Path) -
     source.write_text("this is not C")
     assert "failed" in hook.build(source, tmp_path / "out" / "broken.so")
     assert list((tmp_path / "out").iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    ("libc", "variables", "has_lz4"),
+    [
+        ("glibc", {}, True),
+        ("musl", {}, False),
+        ("", {}, False),
+        ("glibc", {"KLAMM_PURE_PYTHON": "1"}, False),
+        ("glibc", {"KLAMM_MODULE": "a.so", "KLAMM_PLATFORM": "musllinux_1_2_x86_64"}, False),
+        ("", {"KLAMM_MODULE": "a.so", "KLAMM_PLATFORM": "manylinux_2_17_aarch64"}, True),
+    ],
+)
+def test_only_a_wheel_for_glibc_gets_lz4(hook, tmp_path, monkeypatch, libc, variables, has_lz4):
+    monkeypatch.setattr(hook.os, "environ", variables)
+    monkeypatch.setattr(hook.platform, "libc_ver", lambda: (libc, ""))
+    monkeypatch.setattr(hook, "compilers", list)
+    assert run(hook, tmp_path)[0]["dependencies"] == [hook.LZ4] * has_lz4
