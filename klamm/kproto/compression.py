@@ -35,8 +35,6 @@ _XERIAL_HEADER: Final = _XERIAL_MAGIC + struct.pack(">ii", 1, 1)
 _XERIAL_BLOCK: Final = 32 * 1024  # the block size of snappy-java's stream
 _LZ4_MAGIC: Final = b"\x04\x22\x4d\x18"
 _LZ4_HIGH_LEVEL_MIN: Final = 3
-_LZ4_BLOCK: Final = 64 * 1024
-_LZ4_UNCOMPRESSED: Final = 1 << 31
 _ZSTD_BLOCK_MAX: Final = 128 * 1024
 _ZSTD_PIECE: Final = 4096
 _PART: Final = 1024 * 1024
@@ -231,7 +229,7 @@ def _compress_lz4(data: _Bytes, level: int | None) -> bytes:
     # Kafka uses the fast compressor for 9, its default, and the high-compression one for all other levels.
     level = 0 if level is None or level == 9 else max(level, _LZ4_HIGH_LEVEL_MIN)
     if (frame := library("lz4.frame")) is None:
-        return _compress_lz4_with_cramjam(memoryview(data), level)
+        return _compress_lz4_with_cramjam(data, level)
     packed: bytes = frame.compress(
         data,
         compression_level=level,
@@ -243,19 +241,22 @@ def _compress_lz4(data: _Bytes, level: int | None) -> bytes:
     return packed
 
 
-def _compress_lz4_with_cramjam(data: memoryview, level: int) -> bytes:
-    """The frames of cramjam have checksums, which Kafka's producers leave out. So it only compresses the blocks."""
-    compress_block = _cramjam("lz4").lz4.compress_block
-    mode = {"mode": "high_compression", "compression": level} if level else {}
-    parts = [_lz4_header(0x60, 0x40)]  # independent blocks of 64 KB
-    for start in range(0, len(data), _LZ4_BLOCK):
-        plain = data[start : start + _LZ4_BLOCK]
-        block = bytes(compress_block(plain, store_size=False, **mode))
-        size = len(block)
-        if size >= len(plain):
-            block, size = bytes(plain), len(plain) | _LZ4_UNCOMPRESSED
-        parts += (size.to_bytes(4, "little"), block)
-    return b"".join([*parts, bytes(4)])
+def _compress_lz4_with_cramjam(data: _Bytes, level: int) -> bytes:
+    """cramjam adds a checksum to each block. Kafka's producers do not, so it is removed."""
+    stream = _cramjam("lz4").lz4.Compressor(level, content_checksum=False, block_linked=False)
+    stream.compress(bytes(data))
+    frame = bytes(stream.finish())
+    return _lz4_header(0x60, frame[5]) + b"".join(frame[start:end] for start, end in _lz4_blocks(frame))
+
+
+def _lz4_blocks(frame: bytes) -> Iterator[tuple[int, int]]:
+    """Where each block begins and ends, with its size and without its checksum. The last one is the empty end mark."""
+    start, checksum_bytes = 15 if frame[4] & 8 else 7, 4 if frame[4] & 16 else 0
+    while size := int.from_bytes(frame[start : start + 4], "little"):
+        end = start + 4 + (size & 0x7FFFFFFF)  # the highest bit means that the block is not compressed
+        yield start, end
+        start = end + checksum_bytes
+    yield start, start + 4
 
 
 def _decompress_lz4(data: bytes, size_bytes_max: int, ignore_header_checksum: bool) -> Iterator[bytes]:
@@ -265,7 +266,9 @@ def _decompress_lz4(data: bytes, size_bytes_max: int, ignore_header_checksum: bo
     if ignore_header_checksum:
         data = _with_lz4_header_checksum(data)
     if (frame := library("lz4.frame")) is None:
-        yield from _decompress_with_cramjam("lz4", _first_lz4_frame(data), size_bytes_max)
+        # Some versions of cramjam would go on after the frame, which may end with a checksum.
+        end = max(_lz4_blocks(data))[1] + (4 if data[4] & 4 else 0)
+        yield from _decompress_with_cramjam("lz4", data[:end], size_bytes_max)
         return
     stream = frame.LZ4FrameDecompressor()
     room = size_bytes_max
@@ -284,15 +287,6 @@ def _decompress_lz4(data: bytes, size_bytes_max: int, ignore_header_checksum: bo
             part = stream.decompress(b"", min(room + 1, step))
     except (RuntimeError, EOFError) as error:
         raise CompressionError(f"damaged lz4 data: {error}") from None
-
-
-def _first_lz4_frame(data: bytes) -> memoryview:
-    """Some versions of cramjam would go on after it."""
-    flags = data[4]
-    position = 15 if flags & 8 else 7
-    while size := int.from_bytes(data[position : position + 4], "little"):
-        position += size % _LZ4_UNCOMPRESSED + (8 if flags & 16 else 4)  # a block may end with a checksum
-    return memoryview(data)[: position + (8 if flags & 4 else 4)]  # and so may the frame
 
 
 def _with_lz4_header_checksum(data: bytes) -> bytes:

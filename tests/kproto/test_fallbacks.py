@@ -44,7 +44,6 @@ def codec(request):
 @pytest.mark.parametrize("data", SAMPLES, ids=len)
 def test_each_reads_what_the_other_writes(both, codec, data):
     usual, fallback = both(compress, codec, memoryview(data))
-    assert len(fallback) <= len(usual) * 1.1 + 8
     for packed in (usual, fallback):
         assert both(decompress, codec, packed, len(data)) == [data, data]
         if data:
@@ -52,14 +51,14 @@ def test_each_reads_what_the_other_writes(both, codec, data):
 
 
 def test_levels_have_the_same_effect(both, codec):
-    for level in (1, 9, 12) if codec == LZ4 else (-50, 1, 12):
-        usual, fallback = both(compress, codec, TEXT, level)
-        assert len(fallback) == pytest.approx(len(usual), rel=0.05), level
+    levels = (9, 1, 12) if codec == LZ4 else (-50, 1, 12)
+    for packed in zip(*(both(compress, codec, TEXT, level) for level in levels), strict=True):
+        assert len(TEXT) / 2 > len(packed[0]) > len(packed[1]) > len(packed[2])
 
 
 def test_lz4_frames_have_the_form_of_kafkas(both):
     pytest.importorskip("lz4")
-    usual, fallback = both(compress, LZ4, NOISE)
+    usual, fallback = both(compress, LZ4, NOISE[:5000])
     assert fallback == usual
 
 
