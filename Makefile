@@ -9,9 +9,9 @@ INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no
 IS_NEW_ENOUGH := "import sys; sys.exit(sys.version_info < (3, 11))"
 
 TYPES := types-linux types-darwin types-win32
-SOAK := soak-tests soak-seeds soak-mutants soak-compat soak-kills soak-image
+SOAK := soak-tests soak-seeds soak-mutants soak-compat soak-kills soak-image soak-systems
 
-.PHONY: run test check lint types contracts wheel image compat bench clean soak $(TYPES) $(SOAK)
+.PHONY: run test check lint types contracts wheel wheels image compat bench clean soak $(TYPES) $(SOAK)
 
 # The tests start hundreds of processes. Without stored bytecode, each compiles klamm again.
 unexport PYTHONDONTWRITEBYTECODE
@@ -61,8 +61,11 @@ types: $(TYPES)
 contracts: $(STAMP)
 	$(BIN)/lint-imports
 
-wheel: $(STAMP) ## build the wheel, install it in an empty environment, and start a broker from it
-	bash .ci/wheel
+wheel: $(STAMP) ## build the wheel, install it with the lowest versions of its dependencies, and use them all
+	$(BIN)/python -m pytest compat/features/installation -p no:cacheprovider
+
+wheels: $(STAMP) ## the pure wheel in dist/, and each native one that can be loaded here; see docs/installation.md
+	$(BIN)/python -m compat.features.installation.wheels
 
 image: ## build the container image klamm:8.3.0 and try it; needs Docker or podman
 	$(PYTHON) -m compat.image
@@ -91,7 +94,8 @@ soak-mutants: $(STAMP)
 	for subject in transactions shares acls log; do $(BIN)/python -m tests.mutants $$subject || exit; done
 
 soak-compat: $(STAMP)
-	$(BIN)/python -m pytest compat --soak -n 3 --dist loadfile -p no:cacheprovider --ignore compat/features/image
+	$(BIN)/python -m pytest compat --soak -n 3 --dist loadfile -p no:cacheprovider \
+		--ignore compat/features/image --ignore compat/features/systems
 	$(BIN)/python -m pytest compat/features/proxy -p no:cacheprovider --target kafka
 
 soak-kills: $(STAMP)
@@ -102,6 +106,10 @@ soak-kills: $(STAMP)
 
 soak-image: $(STAMP)
 	.ci/image
+
+soak-systems: $(STAMP)
+	$(BIN)/python -m compat.installation
+	$(BIN)/python -m pytest compat/features/systems --soak
 
 bench: $(STAMP) ## a short comparison with Kafka, with a plot in .cache/bench.svg; needs Java 17, Maven and Go
 	mkdir -p .cache

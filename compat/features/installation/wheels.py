@@ -1,0 +1,97 @@
+"""Builds the pure wheel, and a native one for each platform whose Python can load it on this machine.
+
+python -m compat.features.installation.wheels [FOLDER]    # `make wheels`; the default is dist/
+"""
+
+from __future__ import annotations
+
+import shutil
+import sys
+import tempfile
+import zipfile
+from pathlib import Path
+from typing import Final
+
+import hatch_build
+from compat.features.installation.programs import Failed, run, zig
+from compat.features.installation.pythons import MACOS, PLATFORMS, WINDOWS, NoPython, Platform, Python, python
+from compat.harness.kafka_jars import ROOT
+
+_LOAD: Final = """
+import os
+from klamm.kproto import record_walk
+from klamm.native import _record_walk
+from klamm.kproto.record_encoding import Record, encode_records
+
+assert record_walk.is_native and _record_walk.__file__.startswith(os.getcwd()), _record_walk
+data = encode_records([Record(index, 1 << 40 | index, b"key", bytes(index)) for index in range(400)], 0, 0)
+for end in (len(data), len(data) - 1, 1000, 0):
+    arguments = (data[:end], 0, 0, 400, 0, 0, 1 << 62, True, True)
+    assert record_walk.walk(*arguments) == record_walk.walk_in_python(*arguments), end
+"""
+
+
+def build_all(folder: Path) -> dict[Platform, Path]:
+    """The wheel that an installer chooses on each platform. Prints a line for each wheel. Raises Failed."""
+    folder.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory() as work:
+        pure = Path(shutil.copy(_build(Path(work), {"KLAMM_PURE_PYTHON": "1"}), folder))
+    print(f"built {pure.name}", flush=True)
+    wheels = dict.fromkeys(PLATFORMS, pure)
+    for platform in PLATFORMS:
+        try:
+            wheels[platform] = native_wheel(platform, python(platform), folder)
+        except NoPython as reason:
+            print(f"left out {platform.tag}, which gets the pure wheel: {reason}", flush=True)
+        else:
+            print(f"built and loaded {wheels[platform].name}", flush=True)
+    return wheels
+
+
+def native_wheel(platform: Platform, interpreter: Python, folder: Path) -> Path:
+    """The wheel only reaches `folder` after `interpreter` has checked records with its module. Raises Failed."""
+    with tempfile.TemporaryDirectory() as name:
+        work = Path(name)
+        module = _compile(platform, interpreter.include, work)
+        wheel = _build(work, {"KLAMM_PURE_PYTHON": "", "KLAMM_MODULE": str(module), "KLAMM_PLATFORM": platform.tag})
+        with zipfile.ZipFile(wheel) as archive:
+            archive.extractall(work / "unpacked")
+        (work / "unpacked/load.py").write_text(_LOAD)
+        run(*interpreter.command, "-S", "load.py", cwd=work / "unpacked", env={"KLAMM_PURE_PYTHON": ""})
+        return Path(shutil.copy(wheel, folder))
+
+
+def _compile(platform: Platform, include: Path, work: Path) -> Path:
+    """The module needs no C library. Linked without one, it runs with any version of glibc and any C runtime."""
+    module = work / ("_record_walk.pyd" if platform.system == WINDOWS else Path(hatch_build.EXTENSION).name)
+    compiler = (
+        "cc",
+        "-target",
+        platform.zig_name,
+        *hatch_build.OPTIONS,
+        f"-I{include}",
+        f"{ROOT}/{hatch_build.SOURCE}",
+    )
+    if platform.system == MACOS:
+        zig(*compiler, "-s", "-shared", "-undefined", "dynamic_lookup", "-o", module)
+        return module
+    zig(*compiler, "-c", "-o", work / "module.o")
+    if platform.system == WINDOWS:
+        zig("lld-link", "-dll", "-noentry", work / "module.o", include.parent / "libs/python3.lib", f"-out:{module}")
+    else:
+        zig("ld.lld", "-shared", "-s", work / "module.o", "-o", module)
+    return module
+
+
+def _build(work: Path, variables: dict[str, str]) -> Path:
+    run(sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", work / "dist", cwd=ROOT,
+        env={"KLAMM_REQUIRE_NATIVE": "", **variables})  # fmt: skip
+    (wheel,) = (work / "dist").glob("*.whl")
+    return wheel
+
+
+if __name__ == "__main__":
+    try:
+        build_all(Path(sys.argv[1]) if sys.argv[1:] else ROOT / "dist")
+    except Failed as error:
+        sys.exit(str(error))
