@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from sys import modules
 from typing import Protocol
 
-from klamm.system.real_time import TIME_MACHINE, monotonic, time_ns, time_ns_without_python
+from klamm.system import real_time
 
 
 class Timer(Protocol):
@@ -40,10 +39,10 @@ class _SystemTime:
     """The real time, also if a test in this process has frozen Python's."""
 
     def time_ms(self) -> int:
-        return (time_ns_without_python() if TIME_MACHINE in modules else time_ns()) // 1_000_000
+        return real_time.time_ns() // 1_000_000
 
     def monotonic_ms(self) -> float:
-        return monotonic() * 1000.0
+        return real_time.monotonic() * 1000.0
 
 
 class SystemClock(_SystemTime):

@@ -9,12 +9,9 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from functools import cache
 from importlib.machinery import BuiltinImporter, ModuleSpec
 from typing import Final
 
-TIME_MACHINE: Final = "_time_machine"
-"""While this module is loaded, `time_ns` cannot be trusted: time-machine replaces the C function behind it."""
 _WINDOWS_EPOCH: Final = 116_444_736_000_000_000
 """1970 in the unit of Windows: 100 ns since 1601."""
 _CLOCK_REALTIME: Final = 0
@@ -28,15 +25,15 @@ monotonic: Callable[[], float] = _time.perf_counter
 RESOLUTION_S: Final[float] = _time.get_clock_info("perf_counter").resolution
 sleep: Callable[[float], None] = _time.sleep
 time_ns: Callable[[], int] = _time.time_ns
+"""The wall time. Look it up for each call: `bypass_python` replaces it."""
 
 
-def time_ns_without_python() -> int:
-    """The wall time from the system's library. It takes a microsecond."""
-    return _library_clock()()
+def bypass_python() -> None:
+    """Read the wall time from the system's library from now on, which takes a microsecond.
 
-
-@cache
-def _library_clock() -> Callable[[], int]:
+    time-machine replaces the C function behind `time_ns`, in all instances of the module.
+    """
+    global time_ns
     import ctypes
 
     # PyDLL keeps the interpreter's lock, which a busy test would give back only after milliseconds.
@@ -54,4 +51,4 @@ def _library_clock() -> Callable[[], int]:
             read(_CLOCK_REALTIME, now := timespec())
             return int(now[0] * 1_000_000_000 + now[1])
 
-    return now_ns
+    time_ns = now_ns

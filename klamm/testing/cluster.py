@@ -22,6 +22,7 @@ from klamm.system.shared_process import may_open
 from klamm.testing import fake_files
 from klamm.testing.background import TIMEOUT_S, Background, NodeStatus
 from klamm.testing.background import ClusterError as ClusterError
+from klamm.testing.imports import when_imported
 
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
@@ -255,14 +256,15 @@ class Cluster:
         """Start all nodes and wait until they serve. Does nothing if the cluster is running."""
         if self._background is None:
             fake_files.prepare()
-            runs_it: type[Background | Host] = Background
+            when_imported(fake_files.PATCHER_MODULE, fake_files.prepare)
+            when_imported("time_machine", real_time.bypass_python)
+            runner_class: type[Background | Host] = Background
             if self._needs_host():
                 from klamm.testing.host import Host
 
-                runs_it = Host
+                runner_class = Host
             with fake_files.paused():
-                background = self._background = runs_it(self._spec, as_processes=bool(self._process))
-            fake_files.prepare_when_imported()
+                background = self._background = runner_class(self._spec, as_processes=bool(self._process))
             self._owner = os.getpid()
             self._nodes = {node_id: ClusterNode(background, node) for node_id, node in background.nodes().items()}
         return self

@@ -8,15 +8,13 @@ really used: being installed, it is imported by every run of pytest.
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import cache, wraps
 from importlib import import_module
-from importlib.machinery import ModuleSpec, PathFinder
-from types import ModuleType
 from typing import Any, Final
 
-_PATCHER_MODULE: Final = "pyfakefs.fake_filesystem_unittest"
+PATCHER_MODULE: Final = "pyfakefs.fake_filesystem_unittest"
 _NOT_FOR_CLUSTERS: Final = ("klamm.cli", "klamm.kit", "klamm.proxy", "klamm.testing.plugin", "klamm.__main__")
 _LIBRARIES: Final = ("crc32c", "cramjam", "lz4.frame", "zstandard", "zlib", "regex", "jwt", "ctypes", "encodings.idna")
 """Those that a running broker imports."""
@@ -24,7 +22,7 @@ _REPLACED_NAMES: Final = frozenset({"os", "shutil", "fcntl", "Path"})
 
 
 def _patcher_class() -> Any:
-    return getattr(sys.modules.get(_PATCHER_MODULE), "Patcher", None)
+    return getattr(sys.modules.get(PATCHER_MODULE), "Patcher", None)
 
 
 def is_in_use() -> bool:
@@ -52,28 +50,6 @@ def prepare() -> None:
         _exempt_before_use(patcher_class)
         if is_in_use():
             _load_all()
-
-
-@cache
-def prepare_when_imported() -> None:
-    """Call it when a cluster runs: a test can import pyfakefs later."""
-    if _patcher_class() is None:
-        sys.meta_path.insert(0, _ImportWatch())
-
-
-class _ImportWatch:
-    @staticmethod
-    def find_spec(name: str, path: Sequence[str] | None, target: object = None) -> ModuleSpec | None:
-        if name != _PATCHER_MODULE or (spec := PathFinder.find_spec(name, path)) is None or spec.loader is None:
-            return None
-        execute = spec.loader.exec_module
-
-        def execute_and_prepare(module: ModuleType) -> None:
-            execute(module)
-            prepare()
-
-        spec.loader.exec_module = execute_and_prepare  # type: ignore[method-assign]
-        return spec
 
 
 @cache

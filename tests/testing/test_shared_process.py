@@ -88,8 +88,10 @@ def test_certificates_are_for_the_real_date():
             assert client.versions()
 
 
-def test_the_systems_library_has_the_same_time():
-    before, now, after = time.time_ns(), real_time.time_ns_without_python(), time.time_ns()
+def test_the_systems_library_has_the_same_time(monkeypatch):
+    monkeypatch.setattr(real_time, "time_ns", None)
+    real_time.bypass_python()
+    before, now, after = time.time_ns(), real_time.time_ns(), time.time_ns()
     assert before - 20_000_000 <= now <= after + 20_000_000  # a step of the clock of Windows
 
 
