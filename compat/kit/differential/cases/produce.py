@@ -374,7 +374,7 @@ def compression_types(run: Run) -> None:
 @case
 def compacted(run: Run) -> None:
     topic = run.topic(cleanup_policy="compact")
-    both = run.topic(cleanup_policy="compact,delete")
+    both = run.topic(cleanup_policy="compact,delete", retention_ms="-1")  # or the cleaner may delete the old records
     for version in run.versions(ProduceRequest):
         for where in (topic, both):
             _ask(run, version, "no keys", where, batch(b"a", b"b", b"c"))
