@@ -61,7 +61,7 @@ def salvaged(disk: Disk, path: str) -> dict[TopicPartition, int]:
     """The lines of a damaged checkpoint that are certainly entries."""
     found: dict[TopicPartition, int] = {}
     for line in disk.read(path).decode("utf-8", "replace").split("\n")[2:-1]:
-        words = line.split(" ")
+        words = line.split()  # Kafka on Windows ends lines with CR LF
         if (
             len(words) == 3
             and words[1].isascii()

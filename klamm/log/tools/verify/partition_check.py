@@ -70,6 +70,8 @@ class PartitionCheck:
         self._epochs: list[
             tuple[int, int, int]
         ] = []  # epoch, offset of its first batch, next offset after the batch before
+        self._batch_end = 0
+        """The next offset after the last batch. After compaction, the next segment can begin at a higher one."""
         self._raised: tuple[str, int, int] | None = None
         """(path, position, previous epoch) of the last batch if it has raised the epoch; else None."""
         self._next_offset = 0
@@ -156,10 +158,11 @@ class PartitionCheck:
     def _take_epoch(self, step: BatchAt, path: str) -> None:
         epoch, offset = step.batch.partition_leader_epoch, step.batch.base_offset
         latest = self._epochs[-1][0] if self._epochs else -1
+        before_offset, self._batch_end = self._batch_end, step.batch.next_offset
         if epoch < 0:
             return
         if epoch > latest:
-            self._epochs.append((epoch, offset, self._next_offset))
+            self._epochs.append((epoch, offset, before_offset))
             self._raised = path, step.position, latest
         elif epoch < latest:
             if self._raised is not None and epoch >= self._raised[2] >= 0:
@@ -170,7 +173,7 @@ class PartitionCheck:
                 self._wrong_epoch(WrongEpoch(path, position, wrong, right), first)
                 if epoch > before:
                     self._epochs.append(
-                        (epoch, first, previous_end) if right == epoch else (epoch, offset, self._next_offset)
+                        (epoch, first, previous_end) if right == epoch else (epoch, offset, before_offset)
                     )
             else:
                 right = self._epoch_between(offset, latest, latest)

@@ -106,7 +106,7 @@ def test_derived_files_are_made_as_they_were(data: Path, run: Any) -> None:
 def test_checkpoints(data: Path, run: Any) -> None:
     end = checkpoint.read_offsets(RealDisk(), str(data / checkpoint.RECOVERY_POINT))["t", 0]
     (data / checkpoint.RECOVERY_POINT).write_text("0\n2\nt 0 99999\n__cluster_metadata 0 4\n")
-    (data / checkpoint.HIGH_WATERMARK).write_text("0\n7\nt 0 5\ngarbage\n")
+    (data / checkpoint.HIGH_WATERMARK).write_bytes(b"0\r\n7\r\nt 0 5\r\ngarbage\r\n")
     (data / checkpoint.LOG_START_OFFSET).write_text("0\n1\nt 0 99999\n")
     size = sum(p.stat().st_size for p in logs(data))
     assert run("repair", "--json", data)[0] == 0

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from klamm.kproto.records import build_batch
+from klamm.kproto.records import Record, build_batch
 from klamm.log.disk.disk import ReadOnlyDisk
 from klamm.log.tools.verify.directory_check import DirectoryChecked, check_directory
 from klamm.log.tools.verify.findings import ERROR, INFO, Finding
@@ -304,3 +304,15 @@ def test_a_missing_metadata_log(data: Path) -> None:
     shutil.rmtree(data / "__cluster_metadata-0")
     (data / "recovery-point-offset-checkpoint").write_text("0\n1\n__cluster_metadata 0 7\n")
     assert [(f.severity, f.code) for f in bad(data)] == [(ERROR, "missing_metadata_log")]
+
+
+def test_compaction_has_emptied_the_first_segments(tmp_path: Path) -> None:
+    """The epoch begins before its first remaining batch, and before that batch's segment."""
+    directory = tmp_path / "t-0"
+    directory.mkdir()
+    (directory / f"{0:020}.log").touch()
+    (directory / f"{10:020}.log").write_bytes(build_batch([Record(15, 1, b"k", b"v")], partition_leader_epoch=0))
+    (directory / "leader-epoch-checkpoint").write_text("0\n1\n0 0\n")
+    assert "epochs_mismatch" not in {finding.code for finding in bad(tmp_path)}
+    (directory / "leader-epoch-checkpoint").write_text("0\n1\n1 0\n")
+    assert "epochs_mismatch" in {finding.code for finding in bad(tmp_path)}
