@@ -165,7 +165,8 @@ def _bound(family: int, address: tuple[Any, ...], is_shared: bool) -> socket.soc
 
 def cannot_listen(address: tuple[Any, ...], error: OSError) -> OSError:
     """The same error with the address in its message."""
-    reason = (error.strerror or str(error)).lower()
+    is_in_use = error.errno == errno.EADDRINUSE  # the text of Windows takes three lines
+    reason = "address already in use" if is_in_use else (error.strerror or str(error)).lower()
     return OSError(error.errno, f"cannot listen on {address[0]}:{address[1]}: {reason}")
 
 

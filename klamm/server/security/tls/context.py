@@ -84,7 +84,7 @@ class Stores(NamedTuple):
         from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
         key = identity.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-        place = _MEMORY if os.access(_MEMORY, os.W_OK) else None
+        place = _MEMORY if os.name == "posix" and os.access(_MEMORY, os.W_OK) else None
         with tempfile.TemporaryDirectory(prefix="klamm-", dir=place) as folder:
             path = Path(folder, "identity.pem")
             path.write_bytes(key + b"".join(each.public_bytes(Encoding.PEM) for each in identity.chain))
