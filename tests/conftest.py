@@ -7,6 +7,8 @@ run, so that a result only changes with the code. `--hypothesis-profile random` 
 from __future__ import annotations
 
 import gc
+import sys
+from pathlib import Path
 
 import pytest
 from hypothesis import settings
@@ -27,3 +29,15 @@ def pytest_collection_finish() -> None:
 def loop_watchdog() -> type[LoopWatchdog]:
     """Fails a test whose code holds the event loop: `with loop_watchdog(limit_ms=100): await ...`."""
     return LoopWatchdog
+
+
+if sys.platform == "win32":
+
+    class _WithSlashes(type(Path())):
+        def __str__(self) -> str:
+            return super().__str__().replace("\\", "/")
+
+    @pytest.fixture
+    def tmp_path(tmp_path: Path) -> Path:
+        """As klamm writes paths, and as a properties file needs them. compat/features/systems has backslashes."""
+        return _WithSlashes(tmp_path)

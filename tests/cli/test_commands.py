@@ -8,7 +8,6 @@ from __future__ import annotations
 import io
 import json
 import os
-import pty
 import signal
 import subprocess
 import sys
@@ -160,8 +159,14 @@ def test_text_of_users_has_no_effect_on_a_terminal(cluster):
         done = klamm(*words)
         assert "evil\\u001b[2J\\u000a[red]{0}\\u009b" in done.out
         assert (done.out + done.err).replace("\n", "").isprintable()
-    outer, inner = pty.openpty()
-    subprocess.run([*KLAMM, "consume", "shown", "-e"], stdout=inner, timeout=60, check=True)
+
+
+@pytest.mark.posix("needs a pseudo-terminal")
+def test_control_characters_of_records_do_not_reach_a_terminal(cluster):
+    cluster.create_topic("on-terminal")
+    klamm("produce", "on-terminal", stdin="\x1b]0;title\x07\n")
+    outer, inner = os.openpty()
+    subprocess.run([*KLAMM, "consume", "on-terminal", "-e"], stdout=inner, timeout=60, check=True)
     assert os.read(outer, 100) == b"\\u001b]0;title\\u0007\r\n"
     os.close(outer)
     os.close(inner)

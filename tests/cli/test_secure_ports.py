@@ -3,6 +3,7 @@
 import json
 import os
 import ssl
+import sys
 import urllib.parse
 from base64 import b64encode
 from contextlib import ExitStack, suppress
@@ -17,7 +18,7 @@ from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, Descr
 from tests.cli.test_start_command import started
 from tests.web import fetch
 
-pytestmark = pytest.mark.skipif(not os.path.exists("/proc/net/tcp"), reason="finds the ports in Linux's /proc")
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="finds the ports in Linux's /proc")
 
 LOGINS = ["plain", "scram", "oauth"]
 WITH_USERS = ["mtls", *LOGINS, *(f"{tls},{login}" for tls in ("tls", "mtls") for login in LOGINS)]

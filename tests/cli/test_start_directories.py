@@ -156,7 +156,8 @@ def test_an_offline_directory_and_a_stray(base: Path) -> None:
     assert address and "Traceback" not in said
 
 
-@pytest.mark.skipif(os.geteuid() == 0, reason="root may read everything")
+@pytest.mark.posix("permissions are not set with chmod")
+@pytest.mark.skipif(os.name == "posix" and os.geteuid() == 0, reason="root may read everything")
 def test_a_directory_without_permission(base: Path) -> None:
     (base / "b").chmod(0)
     try:

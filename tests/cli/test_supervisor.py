@@ -7,7 +7,6 @@ import io
 import json
 import os
 import signal
-import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from types import SimpleNamespace
@@ -26,7 +25,7 @@ from klamm.launch.spec import ClusterSpec
 
 @pytest.fixture(autouse=True)
 def fake_nodes(monkeypatch):
-    monkeypatch.setattr(child, "COMMAND", (sys.executable, "-S", str(Path(__file__).with_name("fake_node.py"))))
+    monkeypatch.setattr(child, "ARGUMENTS", ("-S", str(Path(__file__).with_name("fake_node.py"))))
     for owner, name in ((supervisor, "check_health"), (supervisor, "sys")):
         monkeypatch.setattr(owner, name, getattr(owner, name))  # `Cluster` replaces them
 
@@ -62,6 +61,7 @@ class Cluster:
         return self.output.getvalue().splitlines()
 
 
+@pytest.mark.posix("sends signals")
 async def test_nodes_start_and_stop_together(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, ("", "", ""))
     await cluster.until(lambda: cluster.reported)
@@ -75,6 +75,7 @@ async def test_nodes_start_and_stop_together(tmp_path: Path) -> None:
     assert sorted(cluster.lines) == sorted(f"node-{n} | {said}" for n in (1, 2, 3) for said in ("begins", "got stop"))
 
 
+@pytest.mark.posix("sends signals")
 async def test_a_dead_node_stays_dead(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, ("", ""))
     await cluster.until(lambda: cluster.reported)
@@ -87,6 +88,7 @@ async def test_a_dead_node_stays_dead(tmp_path: Path) -> None:
     assert cluster.lines[-1] == "klamm: all nodes have ended"
 
 
+@pytest.mark.posix("sends signals")
 async def test_a_dead_node_is_started_again_if_that_is_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(supervisor, "RESTART_DELAY_S", 0.01)
     cluster = Cluster(tmp_path, ("", ""), restart=True)
@@ -109,6 +111,7 @@ async def test_a_node_that_cannot_start_ends_all(tmp_path: Path) -> None:
     assert "klamm: node-2 ended with status 3 before it was ready" in cluster.lines
 
 
+@pytest.mark.posix("sends signals")
 async def test_a_node_that_dies_while_another_starts_ends_all(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, ("", "never"))
     await cluster.until(lambda: cluster.supervisor.runner.nodes[0].is_ready)
@@ -117,6 +120,7 @@ async def test_a_node_that_dies_while_another_starts_ends_all(tmp_path: Path) ->
     assert "klamm: node-1 ended with SIGKILL" in cluster.lines
 
 
+@pytest.mark.posix("sends signals")
 async def test_the_second_interrupt_kills(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, ("deaf", ""))
     await cluster.until(lambda: cluster.reported)
@@ -158,6 +162,7 @@ async def test_all_brokers_leave_before_the_first_controller_stops(tmp_path: Pat
     assert max(left) < min(stopped)
 
 
+@pytest.mark.posix("sends signals")
 async def test_a_stopped_node_hears_of_the_end(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, ("", ""))
     await cluster.until(lambda: cluster.reported)
@@ -198,6 +203,7 @@ def restarts(cluster: Cluster) -> list[tuple[int | None, list[int]]]:
 
 
 @pytest.mark.parametrize("restart", [False, True])
+@pytest.mark.posix("sends signals")
 async def test_a_rolling_restart(tmp_path: Path, restart: bool) -> None:
     cluster = Cluster(tmp_path, ("", "", ""), check_health=HealthChecks(1), restart=restart)
     await cluster.until(lambda: cluster.reported)
@@ -210,12 +216,11 @@ async def test_a_rolling_restart(tmp_path: Path, restart: bool) -> None:
     assert [row["pid"] for row in cluster.reported[-1]["nodes"]] == pids(cluster)
     for ready in cluster.reported:
         assert sum(row["pid"] is None for row in ready["nodes"]) <= 1
-    assert all(cluster.lines.count(f"node-{n} | {said}") == times for n in (1, 2, 3) for said, times in SAID.items())
+    # The log of a node is another pipe than its report that it serves, and can be read later.
+    await cluster.until(lambda: all(cluster.lines.count(f"node-{n} | begins") == 2 for n in (1, 2, 3)))
+    assert all(cluster.lines.count(f"node-{n} | got stop") == 1 for n in (1, 2, 3))
     cluster.supervisor.stop()
     assert await cluster.running == 0
-
-
-SAID = {"begins": 2, "got stop": 1}
 
 
 async def test_controllers_are_restarted_after_the_brokers(tmp_path: Path) -> None:
@@ -228,6 +233,7 @@ async def test_controllers_are_restarted_after_the_brokers(tmp_path: Path) -> No
     assert await cluster.running == 0
 
 
+@pytest.mark.posix("sends signals")
 async def test_nothing_is_restarted_while_there_are_problems(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, ("", ""), check_health=HealthChecks(1, **{"2 partitions offline": 1}))
     await cluster.until(lambda: cluster.reported)
@@ -246,6 +252,7 @@ async def test_nothing_is_restarted_while_there_are_problems(tmp_path: Path) -> 
     assert await cluster.running == 0
 
 
+@pytest.mark.posix("sends signals")
 async def test_the_next_node_waits_until_the_cluster_is_healthy(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -267,17 +274,19 @@ async def test_the_next_node_waits_until_the_cluster_is_healthy(
     assert await cluster.running == 0
 
 
+@pytest.mark.posix("sends signals")
 async def test_a_node_that_does_not_come_back_ends_a_rolling_restart(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, ("", "once"), check_health=HealthChecks(1))
     await cluster.until(lambda: cluster.reported)
     os.kill(os.getpid(), signal.SIGUSR1)
     await cluster.until(lambda: cluster.reported[-1]["restart"]["number"] == 1)
     assert cluster.reported[-1]["restart"]["error"] == "node-2 did not start again"
-    assert cluster.lines.count("node-1 | begins") == 1
     cluster.supervisor.stop()
     assert await cluster.running == 0
+    assert cluster.lines.count("node-1 | begins") == 1
 
 
+@pytest.mark.posix("sends signals")
 async def test_a_stop_ends_a_rolling_restart(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, ("", "deaf"), check_health=HealthChecks(1))
     await cluster.until(lambda: cluster.reported)
@@ -289,6 +298,7 @@ async def test_a_stop_ends_a_rolling_restart(tmp_path: Path) -> None:
     assert cluster.lines.count("node-2 | begins") == 1
 
 
+@pytest.mark.posix("sends signals")
 async def test_nodes_in_memory_are_not_restarted(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, ("",))
     await cluster.until(lambda: cluster.reported)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import socket
 from pathlib import Path
@@ -230,7 +231,7 @@ def test_brokers_with_free_ports_keep_them_unless_they_are_taken(tmp_path: Path)
 def test_files_of_the_user_are_not_replaced(tmp_path: Path, name: str) -> None:
     (tmp_path / name).parent.mkdir(exist_ok=True)
     (tmp_path / name).write_text('{"mine": true}')
-    assert_refused(tmp_path, f"klamm has not written .*{name}", 2)
+    assert_refused(tmp_path, f"klamm has not written .*{re.escape(str(Path(name)))}", 2)
 
 
 def test_free_ports_are_not_chosen_twice():

@@ -22,6 +22,7 @@ def sources(tmp_path: Path, text: str, environ: dict[str, str] | None = None, *o
 
 
 @pytest.mark.settings("config.providers")
+@pytest.mark.posix("as in Kafka, the colon of a drive ends the path of a config provider")
 def test_each_provider(tmp_path: Path) -> None:
     (tmp_path / "secrets").write_text("partitions=7\n")
     (tmp_path / "hours").write_text("5")
@@ -76,6 +77,7 @@ def test_what_cannot_be_resolved_is_named(
         sources(tmp_path, text + line, {"SECRET_X": "1"})
 
 
+@pytest.mark.posix("as in Kafka, the colon of a drive ends the path of a config provider")
 def test_paths_outside_the_allowed_ones_are_refused(tmp_path: Path) -> None:
     text = (
         f"config.providers=file\nconfig.providers.file.class={CLASSES}FileConfigProvider\n"

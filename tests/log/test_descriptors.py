@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import os
-import resource
 import struct
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -20,6 +19,8 @@ from klamm.log.log_config import LogConfig
 from klamm.log.partition import validation
 from klamm.log.segment.open_segments import OpenSegments
 from klamm.system.descriptors import DESCRIPTORS
+
+resource = pytest.importorskip("resource", reason="not on Windows: its limit of descriptors cannot be lowered")
 
 LIMIT, RESERVE = 256, 6
 

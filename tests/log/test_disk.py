@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import subprocess
 import sys
@@ -28,7 +27,7 @@ DISKS: dict[str, Callable[[], Disk]] = {
 @pytest.fixture(params=DISKS)
 def place(request: pytest.FixtureRequest, tmp_path: Path) -> tuple[Disk, str]:
     disk = DISKS[request.param]()
-    root = str(tmp_path)
+    root = str(tmp_path) if isinstance(disk, RealDisk) else "/tmp/place"
     disk.make_directory(root)
     return disk, root
 
@@ -66,6 +65,7 @@ def test_preallocated_space_in_memory_takes_none() -> None:
     assert file.size() == 5 and file.pread(10, 0) == b"\0\0\0he"
 
 
+@pytest.mark.posix("files are not mapped")
 def test_a_view_outlives_the_file(place: tuple[Disk, str]) -> None:
     disk, root = place
     file = disk.open(f"{root}/a", create=True)
@@ -129,7 +129,7 @@ def test_lock_holds_against_another_process(tmp_path: Path) -> None:
 
 
 def test_short_writes_go_on(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    pwrite = os.pwrite
+    pwrite = SYSTEM.write_at
     monkeypatch.setattr(SYSTEM, "write_at", lambda fd, data, at: pwrite(fd, bytes(data)[:3], at))
     file = RealDisk().open(f"{tmp_path}/a", create=True)
     file.pwrite(memoryview(b"0123456789"), 2)
@@ -140,6 +140,7 @@ def test_short_writes_go_on(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
     file.close()
 
 
+@pytest.mark.posix("directories are neither synced nor replaced")
 def test_what_is_missing_or_of_another_kind_is_refused(place: tuple[Disk, str]) -> None:
     disk, root = place
     disk.make_directory(f"{root}/full")
@@ -161,6 +162,7 @@ def test_what_is_missing_or_of_another_kind_is_refused(place: tuple[Disk, str]) 
     assert disk.list_directory(root) == ["d", "full"] and disk.list_directory(f"{root}/full") == ["f"]
 
 
+@pytest.mark.posix("an open file is not replaced")
 def test_an_open_file_goes_with_its_bytes_not_its_name(place: tuple[Disk, str]) -> None:
     disk, root = place
     file = disk.open(f"{root}/a", create=True)
@@ -184,6 +186,7 @@ def test_modification_times(place: tuple[Disk, str]) -> None:
     assert disk.modified_ms(f"{root}/a") == 1_700_000_000_123
 
 
+@pytest.mark.posix("files are not made read-only")
 def test_a_protected_file_can_be_read_and_removed(place: tuple[Disk, str]) -> None:
     disk, root = place
     disk.write_atomic(f"{root}/a", b"1")
@@ -202,6 +205,7 @@ def test_the_root_can_be_synced_and_listed(place: tuple[Disk, str]) -> None:
     assert disk.list_directory("/")
 
 
+@pytest.mark.posix("imitates the lock of the JVM with fcntl")
 def test_the_lock_outlives_other_descriptors_and_conflicts_with_that_of_the_jvm(tmp_path: Path) -> None:
     path = tmp_path / ".lock"
     lock = RealDisk().lock(str(path))
@@ -232,10 +236,13 @@ def test_preallocation_without_the_call(allocate: object, tmp_path: Path, monkey
     file.close()
 
 
+@pytest.mark.posix("imitates macOS")
 @pytest.mark.parametrize(("code", "expected"), [(0, ["full"] * 3), (errno.ENOTSUP, ["full", "fsync"] * 3)])
 def test_syncs_flush_the_cache_of_the_drive_on_macos(
     code: int, expected: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    import fcntl
+
     calls = []
 
     def full(fd: int, command: int) -> None:
@@ -256,7 +263,10 @@ def test_syncs_flush_the_cache_of_the_drive_on_macos(
     file.close()
 
 
+@pytest.mark.posix("directories are never synced")
 def test_a_directory_that_cannot_be_synced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    import fcntl
+
     monkeypatch.delattr(fcntl, "F_FULLFSYNC", raising=False)
     monkeypatch.setattr(os, "fsync", refusing(errno.EINVAL))
     RealDisk().fsync_directory(str(tmp_path))

@@ -194,6 +194,7 @@ def test_the_epochs_of_the_clean_stops_must_agree(lab: Any) -> None:
     assert lab.started("/a", "/b").previous_broker_epoch == -1
 
 
+@pytest.mark.posix("symbolic links need a privilege")
 def test_the_same_directory_twice(lab: Any, tmp_path: Path) -> None:
     with pytest.raises(LogDirError, match=r"log\.dirs contains /a/ twice"):
         lab.dirs("/a", "/b", "/a/").open()
@@ -220,7 +221,7 @@ def test_directories_on_a_real_disk(tmp_path: Path) -> None:
     dirs.format("cluster", 1)
     dirs.load()
     assert list(dirs.directory_ids) == paths[1:]
-    assert dirs.directories[0].reason in ("File exists", "Not a directory")
+    assert isinstance(dirs.directories[0].failure, FileExistsError | NotADirectoryError)
     dirs.close()
 
 

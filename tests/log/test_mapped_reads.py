@@ -45,6 +45,7 @@ def read(log: PartitionLog, offset: int) -> memoryview:
     return data
 
 
+@pytest.mark.posix("files are not mapped")
 def test_the_active_segment_is_mapped_as_far_as_it_is_written(lab: Any, log: PartitionLog) -> None:
     first = read(log, 0)
     append(lab, log)
@@ -65,6 +66,7 @@ def test_a_copy_for_readers_in_the_process(log: PartitionLog) -> None:
     assert isinstance(data, bytes) and offsets(data) == list(range(20))
 
 
+@pytest.mark.posix("files are not mapped")
 def test_nothing_of_a_mapping_is_looked_at(lab: Any, log: PartitionLog, monkeypatch: pytest.MonkeyPatch) -> None:
     """A page that the disk cannot read would end the process. The test uses a mapping without read access."""
     while len(log.segments) < 3:
@@ -82,6 +84,7 @@ def test_nothing_of_a_mapping_is_looked_at(lab: Any, log: PartitionLog, monkeypa
     assert len(unreadable) == 2
 
 
+@pytest.mark.posix("files are not mapped")
 def test_a_segment_that_was_mapped_while_active_is_read_whole_when_sealed(lab: Any, log: PartitionLog) -> None:
     read(log, 0)
     while len(log.segments) == 1:
@@ -91,6 +94,7 @@ def test_a_segment_that_was_mapped_while_active_is_read_whole_when_sealed(lab: A
     assert offsets(read(log, 15)) == list(range(15, rolled_at))
 
 
+@pytest.mark.posix("files are not mapped")
 def test_what_was_read_stays_when_the_log_is_cut_below_it(lab: Any, log: PartitionLog) -> None:
     held = read(log, 0)
     log.truncate_to(5)

@@ -56,11 +56,11 @@ def test_a_lock_is_seen_and_left_alone(tmp_path: Path) -> None:
     )
     assert holder.stdin is not None and holder.stdout is not None
     try:
-        assert holder.stdout.readline() == b"1\n"
+        assert holder.stdout.readline().strip() == b"1"
         assert disk.is_locked(path)
         assert disk.is_locked(path)
         holder.stdin.close()
-        assert holder.stdout.readline() == b"2\n"
+        assert holder.stdout.readline().strip() == b"2"
         assert not disk.is_locked(path)
     finally:
         holder.wait(20)

@@ -190,6 +190,7 @@ def test_nobody_waits_for_the_jobs_of_other_partitions(lab: Any) -> None:
 
 
 @pytest.mark.parametrize(("read_to", "is_in_place"), [(5, True), (20, False), (None, True)])
+@pytest.mark.posix("files are not mapped")
 def test_a_file_is_cut_in_place_unless_a_reader_has_what_goes(
     lab: Any, tmp_path: Path, read_to: int | None, is_in_place: bool
 ) -> None:

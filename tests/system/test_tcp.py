@@ -41,6 +41,7 @@ async def greeted(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter
     return await asyncio.open_connection("127.0.0.1", port)
 
 
+@pytest.mark.posix("sockets are no file descriptors")
 async def test_clients_wait_while_the_last_descriptors_are_kept_for_files(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -134,6 +135,7 @@ async def test_an_address_in_use_is_named() -> None:
     bound.close()
 
 
+@pytest.mark.posix("a bound port cannot be taken")
 async def test_a_port_taken_after_the_bind_is_named() -> None:
     [first] = await tcp.bind(ONLY_IPV4, 0)
     port = first.getsockname()[1]
@@ -170,7 +172,7 @@ def test_small_responses_are_sent_at_once_by_asyncio() -> None:
         writer.close()
         await listening.close()
 
-    with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
+    with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
         runner.run(connect())
     assert found == [True]
 

@@ -30,6 +30,7 @@ from klamm.runtime.io_thread import InlineIo, ThreadIo
 from klamm.runtime.runtime import Runtime
 
 CONFIG = {"cleanup.policy": "compact", "internal.segment.bytes": 4000, "min.cleanable.dirty.ratio": 0.1}
+KILLED = 1 if sys.platform == "win32" else -signal.SIGKILL
 
 
 @pytest.fixture
@@ -97,7 +98,7 @@ async def test_the_files_are_those_of_the_thread(
     assert processes == [], "the log is too small for a child process"
     monkeypatch.setattr(cleaner_module, "CHILD_FROM_BYTES", 1)
     by_child = await _clean(tmp_path / "child", CleanerChild, _is_done)
-    assert [process.returncode for process in processes] == [-signal.SIGKILL]
+    assert [process.returncode for process in processes] == [KILLED]
     assert by_child.metrics.bytes_written > 0
     assert _files(tmp_path / "thread" / "t-0") == _files(tmp_path / "child" / "t-0")
 
@@ -173,7 +174,7 @@ def test_an_abort_ends_the_child_and_leaves_nothing(
     run = child.run(_plan(tmp_path / "slow", _batches(20_000)), slow, abort, lambda: 0.0)
     with pytest.raises(_Aborted):
         list(run.groups())
-    assert [process.returncode for process in processes] == [-signal.SIGKILL]
+    assert [process.returncode for process in processes] == [KILLED]
     assert [path.name for path in (tmp_path / "slow").iterdir()] == [f"{0:020d}.log"]
 
 
@@ -182,6 +183,7 @@ def _is_waiting_within_a_pass(pid: int) -> bool:
     return state == "S" and any(os.path.realpath(fd).endswith(".log") for fd in Path(f"/proc/{pid}/fd").iterdir())
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_the_child_exits_with_its_parent(tmp_path: Path) -> None:
     """A killed node leaves no process that writes into its directory, or waits to do so."""
     batches = [build_batch([Record(n, 1000, b"k", b"v" * 10_000)], base_offset=n) for n in range(100)]
@@ -222,7 +224,8 @@ list(CleanerChild().run({plan!r}, slow, lambda _: None, lambda: 0.0).groups())
 
 
 def test_a_child_that_cannot_be_started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sys, "executable", "/nowhere/python")
+    for name in ("executable", "_base_executable"):
+        monkeypatch.setattr(sys, name, "/nowhere/python")
     child = CleanerChild()
     with pytest.raises(ChildEnded):
         list(child.run(_plan(tmp_path / "p", _batches(2)), CleanerSettings(), lambda _: None, lambda: 0.0).groups())
