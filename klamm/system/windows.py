@@ -16,9 +16,10 @@ import signal
 import socket
 import sys
 import threading
-import time
 from ctypes import wintypes
 from typing import IO, TYPE_CHECKING, Any, Final
+
+from klamm.system import real_time
 
 if TYPE_CHECKING:
     import asyncio
@@ -100,7 +101,7 @@ def open_file(path: str, flags: int, mode: int) -> int:
             break
         if ctypes.get_last_error() != _SHARING_VIOLATION:
             raise _last_error(path)
-        time.sleep(_POLL_S)  # a virus scanner or a backup has the file for a moment
+        real_time.sleep(_POLL_S)  # a virus scanner or a backup has the file for a moment
     else:
         raise OSError(errno.EBUSY, "in use by another program", path)
     try:
@@ -159,7 +160,7 @@ def lock_file(fd: int) -> bool:
     for _ in range(_LOCK_ATTEMPTS):
         if _try_lock(fd, _LOCK_EXCLUSIVE):
             return True
-        time.sleep(_POLL_S)  # `is_locked` of another process has it for a moment
+        real_time.sleep(_POLL_S)  # `is_locked` of another process has it for a moment
     return False
 
 
@@ -309,11 +310,11 @@ def watch_pipe(loop: asyncio.AbstractEventLoop, fd: int, read: Callable[[], bool
 
 
 def wait_readable(pipe: IO[bytes], seconds: float) -> bool:
-    deadline = time.monotonic() + seconds
+    deadline = real_time.monotonic() + seconds
     while not _is_readable(pipe.fileno()):
-        if (left := deadline - time.monotonic()) <= 0:
+        if (left := deadline - real_time.monotonic()) <= 0:
             return False
-        time.sleep(min(left, _POLL_S))
+        real_time.sleep(min(left, _POLL_S))
     return True
 
 
