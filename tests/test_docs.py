@@ -57,7 +57,7 @@ def test_the_messages_of_troubleshooting_are_klamms():
     source = re.sub(r'"\s+f?"', "", "".join(path.read_text("utf-8") for path in ROOT.glob("klamm/**/*.py")))
     page = text(ROOT / "docs/troubleshooting.md")
     quoted = re.findall(r"(?:^\| |log has )`([^`]+)`", page, re.MULTILINE)
-    composed = ["address already in use", "unknown broker setting"]  # tests/cli has them
+    composed = ["unknown broker setting"]  # tests/cli has it
     assert [message for message in quoted if message not in source and not hasattr(errors, message)] == composed
 
 

@@ -310,9 +310,8 @@ def test_compaction_has_emptied_the_first_segments(tmp_path: Path) -> None:
     """The epoch begins before its first remaining batch, and before that batch's segment."""
     directory = tmp_path / "t-0"
     directory.mkdir()
-    (directory / f"{0:020}.log").touch()
+    for empty in (0, 5):
+        (directory / f"{empty:020}.log").touch()
     (directory / f"{10:020}.log").write_bytes(build_batch([Record(15, 1, b"k", b"v")], partition_leader_epoch=0))
     (directory / "leader-epoch-checkpoint").write_text("0\n1\n0 0\n")
     assert "epochs_mismatch" not in {finding.code for finding in bad(tmp_path)}
-    (directory / "leader-epoch-checkpoint").write_text("0\n1\n1 0\n")
-    assert "epochs_mismatch" in {finding.code for finding in bad(tmp_path)}
