@@ -182,8 +182,6 @@ class Background:
 
 
 def _completed(spec: ClusterSpec, *, as_processes: bool) -> ClusterSpec:
-    if spec.data_dir:  # the test may change its directory before it restarts a node
-        spec = spec._replace(data_dir=os.path.abspath(spec.data_dir))
     if spec.brokers is None and spec.data_dir and nodes_in(spec.data_dir):  # as of `klamm start --brokers 1`
         spec = spec._replace(brokers=1)
     if spec.brokers is not None:

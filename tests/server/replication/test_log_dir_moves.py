@@ -256,7 +256,7 @@ async def test_a_move_ends_if_the_old_directory_fails(lab: Lab) -> None:
     home, target, disk = lab[1].log().log_dir.path, other(lab[1]), lab[1].disk
     rename = disk.rename
 
-    def fails(source: str, new: str) -> None:
+    def fails(source: str, new: str, *, wait: bool = True) -> None:
         if source.startswith(home):
             raise OSError(5, "Input/output error", source)
         rename(source, new)
