@@ -22,15 +22,15 @@ _TIMEOUT_S = 300  # an emulator is slow
 def broker(klamm: Sequence[str | Path], folder: Path, *options: str, env: Mapping[str, str] = {}) -> Iterator[Any]:
     """Yields the content of the ready file. The broker must stop cleanly, without a traceback in its log."""
     folder.mkdir()
-    start = ["start", "--port", "0", "--data-dir", "data", "--ready-file", "ready.json", "--stop-on-stdin-close"]
+    start = ["start", "--port", "0", "--data-dir", "data", "--ready-file", "ready.json"]
     log = folder / "broker.log"
     with log.open("w") as output:
         process = subprocess.Popen([*klamm, *start, *options], cwd=folder, env={**os.environ, **env},
-                                   stdin=subprocess.PIPE, stdout=output, stderr=output)  # fmt: skip
+                                   stdin=subprocess.DEVNULL, stdout=output, stderr=output)  # fmt: skip
     try:
         yield wait_until_ready(process, folder / "ready.json", timeout_s=_TIMEOUT_S)
-        process.communicate(timeout=_TIMEOUT_S)
-        assert process.returncode == 0 and "Traceback" not in log.read_text(errors="replace")
+        process.terminate()
+        assert process.wait(_TIMEOUT_S) == 0 and "Traceback" not in log.read_text(errors="replace")
     except Exception as error:
         error.add_note(log.read_text(errors="replace")[-2000:])
         raise
