@@ -322,7 +322,8 @@ def test_a_command_ends_quietly_when_its_reader_does(tmp_path):
 @pytest.mark.skipif(IS_WINDOWS, reason="test_wine.py presses Ctrl-C in a console")
 @pytest.mark.parametrize("options", [(), ("--brokers", "2")], ids=str)
 def test_closing_the_terminal_is_a_clean_stop(tmp_path, options):
-    with started(tmp_path, *options) as broker:
+    # Also if the tests run with `nohup`, which klamm respects.
+    with started(tmp_path, *options, preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL)) as broker:
         broker.process.send_signal(signal.SIGHUP)
         assert broker.process.wait(TIMEOUT_S) == 0
     assert len(list(tmp_path.rglob(".kafka_cleanshutdown"))) == (2 if options else 1)
