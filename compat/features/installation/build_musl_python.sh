@@ -11,10 +11,16 @@ cd "$work"
 mkdir -p lists/partial
 # shellcheck disable=SC2016 # apt fills in these fields
 apt-get indextargets --format 'deb-src $(REPO_URI) $(RELEASE) main' 'Label: Debian' 'Identifier: Packages' | sort -u >sources.list
+mirror=$(awk 'NR == 1 { print $2 }' sources.list)
+echo "deb $mirror trixie main" >>sources.list
 apt=(apt-get -q -o "Dir::Etc::SourceList=$work/sources.list" -o Dir::Etc::SourceParts=- -o "Dir::State::Lists=$work/lists" -o "Dir::Cache=$work")
 "${apt[@]}" update
 package=$(apt-cache depends python3 | sed -n 's/^ *Depends: \(python3\.[0-9]*\)$/\1/p')
 "${apt[@]}" source --download-only "$package" zlib openssl
+# Debian 12 has musl 1.2.3, which crashes on the packed relocations in current wheels. So that of Debian 13 runs this Python.
+"${apt[@]}" download musl/trixie
+mkdir -p "$prefix"
+dpkg-deb --extract musl_*.deb "$prefix/musl"
 mkdir python zlib openssl
 tar -xf python3*.orig.tar.?z -C python --strip-components 1
 tar -xf zlib*.orig.tar.*z* -C zlib --strip-components 1

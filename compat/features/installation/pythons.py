@@ -103,7 +103,8 @@ def _with_musl(version: str) -> Python:
             (place / "complete").touch()
     if not (place / f"bin/python{version}").exists():
         raise NoPython("only the version of Debian's sources is built with musl")
-    return Python((place / f"bin/python{version}",), place / f"include/python{version}")
+    loader = place / "musl/usr/lib/x86_64-linux-musl/libc.so"
+    return Python((loader, place / f"bin/python{version}"), place / f"include/python{version}")
 
 
 def _under_wine(version: str) -> Python:
