@@ -71,6 +71,7 @@ def _environment() -> dict[str, str]:
     return {
         "WINEPREFIX": str(folder() / "prefix"),
         "WINEDEBUG": "-all",
+        "UV_PYTHON_DOWNLOADS": "never",
         "WINEDLLOVERRIDES": "mscoree=;mshtml=",  # no downloads
         "WINEPATH": ";".join(map(_on_drive, ("venv/Scripts", "python", "python/Library/bin"))),
     }
