@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.launch.logs import configure
 from klamm.launch.node import NodeInProcess
-from klamm.launch.plan import ClusterPlan, plan_cluster
+from klamm.launch.plan import plan_cluster
 from klamm.launch.runner import Runner, run_main, serve
 from klamm.launch.spec import DEFAULT_DATA_DIR, DEFAULT_SECURE_DIR, SERVICE_PORTS, SHARED, ClusterSpec
 from klamm.server.config.broker_config import parse_overrides
@@ -204,11 +204,11 @@ async def _run(args: argparse.Namespace) -> int:
         from klamm.cli.ready_file import prepare_ready_file
 
         prepare_ready_file(args.ready_file)
+    return await (_run_node if spec.brokers is None else _run_cluster)(args, spec)
+
+
+async def _run_node(args: argparse.Namespace, spec: ClusterSpec) -> int:
     plan = plan_cluster(spec, os.environ)
-    return await (_run_node(args, plan) if spec.brokers is None else _run_cluster(args, plan))
-
-
-async def _run_node(args: argparse.Namespace, plan: ClusterPlan) -> int:
     stopping, (node_plan,) = asyncio.Event(), plan.nodes
     processes.on_stop(stopping.set)
     if args.stop_on_stdin_close:
@@ -229,16 +229,22 @@ async def _run_node(args: argparse.Namespace, plan: ClusterPlan) -> int:
     return await serve(runner, stopping, lambda: _announce(args, runner, runner.ready(), is_first=True))
 
 
-async def _run_cluster(args: argparse.Namespace, plan: ClusterPlan) -> int:
+async def _run_cluster(args: argparse.Namespace, spec: ClusterSpec) -> int:
     from klamm.cli.supervisor import Supervisor
+    from klamm.launch.ports import Ports
 
     def on_change(ready: Mapping[str, Any], is_first: bool) -> None:
+        ports.nodes_listen()
         _announce(args, supervisor.runner, ready, is_first=is_first)
 
-    supervisor = Supervisor(plan, on_change, args.log_format, args.log_level)
-    if args.stop_on_stdin_close:
-        processes.watch_parent(supervisor.on_command, supervisor.stop)
-    return await supervisor.run()
+    ports = Ports()
+    try:
+        supervisor = Supervisor(plan_cluster(spec, os.environ, ports), on_change, args.log_format, args.log_level)
+        if args.stop_on_stdin_close:
+            processes.watch_parent(supervisor.on_command, supervisor.stop)
+        return await supervisor.run()
+    finally:
+        ports.release()
 
 
 def _announce(args: argparse.Namespace, runner: Runner, ready: Mapping[str, Any], *, is_first: bool) -> None:

@@ -113,9 +113,9 @@ def plan_cluster(
 ) -> ClusterPlan:
     """Plan all nodes. Raises ValueError, StorageError, InvalidMetaProperties, OSError.
 
-    `environ` has settings as for the Kafka images. `held` is for a caller that restarts the nodes and sends them
-    requests: it reserves all ports, and a protected single node also gets a listener for that caller. `placed`: the
-    addresses of the nodes, if the caller has chosen them.
+    `environ` has settings as for the Kafka images. `held` reserves all ports; a protected single node then also gets a
+    listener for the caller, which sends it requests. `placed`: the addresses of the nodes, if the caller has chosen
+    them.
     """
     spec.check()
     properties = _read_properties(spec.config_file) if spec.config_file else []
@@ -132,7 +132,15 @@ def plan_cluster(
     )
     if spec.brokers is None:
         return _plan_single(spec, common, held)
-    return _plan_several(spec, common, held, placed)
+    if held is not None:
+        return _plan_several(spec, common, held, placed)
+    from klamm.launch.ports import Ports
+
+    ports = Ports()
+    try:
+        return _plan_several(spec, common, ports, placed)
+    finally:
+        ports.release()
 
 
 def nodes_in(directory: str) -> list[str]:
@@ -181,9 +189,8 @@ def _plan_single(spec: ClusterSpec, node: NodePlan, held: Ports | None) -> Clust
 # -- several nodes --
 
 
-def _plan_several(spec: ClusterSpec, common: NodePlan, held: Ports | None, placed: Sequence[LocalNode]) -> ClusterPlan:
+def _plan_several(spec: ClusterSpec, common: NodePlan, ports: Ports, placed: Sequence[LocalNode]) -> ClusterPlan:
     from klamm.launch.directories import ClusterDirectory, NewNode
-    from klamm.launch.ports import Ports
     from klamm.launch.services import plan_services
     from klamm.server.config.local_cluster import node_ids, refuse_reserved
 
@@ -196,7 +203,6 @@ def _plan_several(spec: ClusterSpec, common: NodePlan, held: Ports | None, place
         directory = ClusterDirectory(spec.data_dir or DEFAULT_DATA_DIR)
         directory.check({*brokers, *controllers}, controllers, cluster_id)
         cluster_id = directory.cluster_id or cluster_id
-    ports = held or Ports(is_holding=False)
     if placed:
         nodes, clients = list(placed), {node.node_id: Address(node.host, node.port) for node in placed if node.port}
     else:
@@ -254,13 +260,13 @@ def _place_nodes(
             )
         ports.take(DEFAULT_HOST, port)
     # A protected cluster and one in a test use the numbers for their clients only.
-    is_numbered = bool(first) and spec.secure is None and not ports.is_holding
+    is_numbered = bool(first) and spec.secure is None and not ports.is_for_test
     wanted = dict.fromkeys(brokers, 0)
     numbers = (port for port in itertools.count(first) if port not in fixed.values())
     if first:
         check_ports("port", first, len(brokers) + len(controllers) * is_numbered)
         wanted = dict(zip(brokers, numbers, strict=False))
-    elif directory is not None and spec.secure is None and not ports.is_holding:
+    elif directory is not None and spec.secure is None and not ports.is_for_test:
         wanted = {node_id: directory.last_port(node_id, CLIENTS) for node_id in brokers}
     usable = {node_id: port for node_id, port in wanted.items() if first or (port and is_free(host, port))}
     usable = {node_id: ports.take(host, port) for node_id, port in usable.items()}

@@ -1,8 +1,8 @@
 """Chooses the ports of a cluster: nodes must know each other's ports before they listen.
 
-A cluster in a test also keeps its ports while a node is stopped. A second bound socket reserves each port; it never
-listens, so connections to a stopped node are refused. macOS and the BSDs would drop them silently instead, so there the
-ports are only reserved until the nodes listen.
+Until then a second bound socket reserves each free port. A cluster in a test also keeps all its ports while a node is
+stopped: that socket never listens, so connections are refused. macOS and the BSDs would drop them silently instead, so
+there the ports are only reserved until the nodes listen.
 """
 
 from __future__ import annotations
@@ -11,12 +11,10 @@ import logging
 import os
 import socket
 import sys
-from collections import deque
 from typing import Final
 
 from klamm.log.disk.disk import RealDisk
 from klamm.server.config.addresses import PORT_MAX
-from klamm.server.config.profiles import DEFAULT_HOST
 from klamm.system.calls import SYSTEM
 from klamm.system.shared_process import keep_from_forks
 from klamm.system.tcp import LOOPBACK_HOSTS, bind_loopback, cannot_listen, not_a_host
@@ -25,15 +23,15 @@ log = logging.getLogger(__name__)
 
 _KEPT_PORT_FILE: Final = "klamm.port"
 _HOLDERS_REFUSE: Final = sys.platform in ("linux", "win32")
-_chosen_ports: Final = deque[int](maxlen=1000)
 
 
 class Ports:
-    """The ports of one cluster. With `is_holding` they are reserved until `release`."""
+    """The ports of one cluster. They are reserved until the nodes listen; with `is_for_test` until `release`."""
 
-    def __init__(self, *, is_holding: bool) -> None:
-        self.is_holding = is_holding
+    def __init__(self, *, is_for_test: bool = False) -> None:
+        self.is_for_test = is_for_test
         self._holders: dict[int, list[socket.socket]] = {}
+        self._numbered: set[int] = set()
 
     @property
     def held(self) -> list[int]:
@@ -43,17 +41,21 @@ class Ports:
         """Take a port, or any free one for 0, and return it. Raises OSError if it is in use."""
         if port:
             _bound(host, port, is_shared=False).close()
-            _chosen_ports.append(port)
-        if not self.is_holding:
-            return port or free_ports(1, host)[0]
-        holders = _bound_like_a_listener(host, port, is_shared=True)
-        port = int(holders[0].getsockname()[1])
-        self._holders.setdefault(port, []).extend(holders)
-        return port
+            if not self.is_for_test:  # two commands that both reserved a number would both listen there
+                self._numbered.add(port)
+                return port
+        while True:
+            holders = (
+                bind_loopback(port, is_shared=True) if host in LOOPBACK_HOSTS else [_bound(host, port, is_shared=True)]
+            )
+            taken = int(holders[0].getsockname()[1])
+            self._holders.setdefault(taken, []).extend(holders)
+            if port or taken not in self._numbered:
+                return taken
 
     def nodes_listen(self) -> None:
         """All nodes have started."""
-        if not _HOLDERS_REFUSE:
+        if not (self.is_for_test and _HOLDERS_REFUSE):
             self.release()
 
     def release(self) -> None:
@@ -97,27 +99,6 @@ def is_free(host: str, port: int) -> bool:
     except OSError:
         return False
     return True
-
-
-def free_ports(count: int, host: str = DEFAULT_HOST) -> list[int]:
-    """TCP ports that are free now. The last ones that were chosen are left out: their nodes may not listen yet."""
-    probes, ports = list[socket.socket](), list[int]()
-    try:
-        while len(ports) < count:
-            probes += _bound_like_a_listener(host, 0, is_shared=False)
-            if (port := int(probes[-1].getsockname()[1])) not in _chosen_ports:
-                ports.append(port)
-                _chosen_ports.append(port)
-        return ports
-    finally:
-        for probe in probes:
-            probe.close()
-
-
-def _bound_like_a_listener(host: str, port: int, *, is_shared: bool) -> list[socket.socket]:
-    if host in LOOPBACK_HOSTS:
-        return bind_loopback(port, is_shared=is_shared)
-    return [_bound(host, port, is_shared=is_shared)]
 
 
 def _bound(host: str, port: int, *, is_shared: bool) -> socket.socket:

@@ -11,7 +11,7 @@ import pytest
 
 from klamm.launch import directories
 from klamm.launch.plan import plan_cluster
-from klamm.launch.ports import free_ports, is_free
+from klamm.launch.ports import Ports, is_free
 from klamm.launch.spec import ClusterSpec
 from klamm.log.dirs.meta_properties import read
 from klamm.log.disk.disk import RealDisk
@@ -234,5 +234,15 @@ def test_files_of_the_user_are_not_replaced(tmp_path: Path, name: str) -> None:
     assert_refused(tmp_path, f"klamm has not written .*{re.escape(str(Path(name)))}", 2)
 
 
-def test_free_ports_are_not_chosen_twice():
-    assert len({port for _ in range(100) for port in free_ports(8)}) == 800
+def test_free_ports_are_reserved_until_the_nodes_listen(tmp_path):
+    ports = Ports()
+    plan = plan_cluster(ClusterSpec(3, data_dir=str(tmp_path), port=0), {}, ports)
+    planned = {port for node in plan.nodes for port in node.held_ports}
+    assert len(planned) == 6
+    for port in planned:
+        with socket.socket() as other, pytest.raises(OSError):
+            other.bind(("127.0.0.1", port))
+    ports.nodes_listen()
+    for port in planned:
+        with socket.socket() as other:
+            other.bind(("127.0.0.1", port))

@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
+from compat.harness.ports import free_port
 from klamm.kproto import apis
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
-from klamm.launch.ports import free_ports
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata import features
 from klamm.metadata.features import VersionRange
@@ -136,7 +136,7 @@ async def test_a_broker_older_than_the_cluster_does_not_start(
     monkeypatch: pytest.MonkeyPatch, name: str, value: object, reason: str
 ) -> None:
     environ = {"CLUSTER_ID": "a2xhbW0tY29tcGF0LTAwMQ"}
-    (port,) = free_ports(1)
+    port = free_port()
     listeners = f"PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:{port}"
     common = {"controller.listener.names": "CONTROLLER", "controller.quorum.bootstrap.servers": f"127.0.0.1:{port}"}
     controller = Node(

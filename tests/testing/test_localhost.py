@@ -6,10 +6,10 @@ import time
 
 import pytest
 
+from compat.harness.ports import free_port
 from klamm.client import acls, topics
 from klamm.client.blocking import Client
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
-from klamm.launch.ports import free_ports
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 from tests.proxy.conftest import Running
@@ -61,7 +61,7 @@ def test_acls_for_127_0_0_1_apply():
 
 @pytest.mark.parametrize("order", [1, -1])
 def test_a_listener_of_its_own_on_ipv6_keeps_its_address(order, caplog):
-    (port,) = free_ports(1)
+    port = free_port()
     listeners = ",".join([f"PLAINTEXT://127.0.0.1:{port}", f"SIX://[::1]:{port}"][::order])
     protocols = "PLAINTEXT:PLAINTEXT,SIX:PLAINTEXT,CONTROLLER:PLAINTEXT"
     with Cluster(config={"listeners": listeners, "listener.security.protocol.map": protocols}):

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from compat.harness.ports import free_port
 from compat.harness.waiting import eventually
 from klamm.cli.main import main
 from klamm.client.sasl_login import SaslLogin
@@ -15,7 +16,6 @@ from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.record_encoding import Record
 from klamm.kproto.records import build_batch
-from klamm.launch.ports import free_ports
 from klamm.log.disk.disk import RealDisk
 from klamm.log.disk.memory_disk import MEMORY_DIRECTORY, MemoryDisk
 from klamm.presets.certificates import STORE_PASSWORD, certificates
@@ -29,7 +29,7 @@ from tests.server.security.test_sasl_listener import PLAIN, Client
 @pytest.mark.slow
 async def test_nodes_authenticate_to_each_other(tmp_path: Path) -> None:
     files = certificates(tmp_path, "127.0.0.1", "node")
-    controller, *clients = free_ports(3)
+    controller, *clients = (free_port() for _ in range(3))
     users = f'{PLAIN} username="node" password="secret" user_node="secret";'
     shared = {
         "controller.listener.names": "CONTROLLER",
@@ -92,7 +92,7 @@ async def test_nodes_authenticate_to_each_other(tmp_path: Path) -> None:
 
 async def test_the_log_says_why_a_node_is_refused(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     users = f'{PLAIN} username="%s" password="%s" user_node="secret";'
-    files, (port,) = certificates(tmp_path, "127.0.0.1", "node"), free_ports(1)
+    files, port = certificates(tmp_path, "127.0.0.1", "node"), free_port()
     trusted = {"ssl.truststore.type": "PEM", "ssl.truststore.location": str(files.authority)}
     shared = {
         "controller.listener.names": "CONTROLLER",

@@ -6,6 +6,7 @@ import logging
 
 import pytest
 
+from compat.harness.ports import free_port
 from compat.harness.waiting import eventually
 from klamm.client.sasl_login import SaslLogin
 from klamm.kproto import errors
@@ -16,7 +17,6 @@ from klamm.kproto.messages.delete_acls import DeleteAclsRequest
 from klamm.kproto.messages.describe_acls import DescribeAclsRequest
 from klamm.kproto.messages.describe_configs import DescribeConfigsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
-from klamm.launch.ports import free_ports
 from klamm.launch.spec import ClusterSpec
 from klamm.metadata.image.acls import ALL, ALLOW, ANY, LITERAL, MATCH, PREFIXED
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
@@ -143,7 +143,7 @@ async def test_denials_are_logged_but_not_what_a_list_leaves_out(caplog):
 
 @pytest.mark.slow
 async def test_without_a_quorum_only_super_users_are_served(caplog):
-    own, absent = free_ports(2)
+    own, absent = free_port(), free_port()
     settings = {
         "process.roles": "controller",
         "node.id": "1",
