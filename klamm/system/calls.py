@@ -82,8 +82,11 @@ class System(Protocol):
     def descriptor_limit(self) -> int:
         """How many files and sockets this process may have open."""
 
-    def raise_descriptor_limit(self, limit: int, /) -> bool:
-        """Raise that number towards `limit`, as far as the process may. False if the system refuses."""
+    def highest_descriptor_limit(self) -> int:
+        """How far this process may raise that number."""
+
+    def set_descriptor_limit(self, limit: int, /) -> bool:
+        """False if the system refuses."""
 
     # -- processes --
 

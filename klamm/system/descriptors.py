@@ -28,8 +28,10 @@ _PAUSES_MAX: Final = 200
 
 def raise_descriptor_limit(up_to: int = USEFUL_MAX) -> None:
     """Raise the soft limit towards the hard one, as Java does. The usual 256 or 1,024 are too few for a broker."""
-    if not SYSTEM.raise_descriptor_limit(up_to):
-        SYSTEM.raise_descriptor_limit(OPEN_MAX)
+    for wanted in (up_to, OPEN_MAX):
+        limit = min(wanted, SYSTEM.highest_descriptor_limit())
+        if limit <= SYSTEM.descriptor_limit() or SYSTEM.set_descriptor_limit(limit):
+            return
 
 
 def is_short(error: BaseException | None) -> bool:

@@ -153,15 +153,16 @@ def descriptor_limit() -> int:
     return 1 << 62 if soft == resource.RLIM_INFINITY else soft
 
 
-def raise_descriptor_limit(limit: int) -> bool:
+def highest_descriptor_limit() -> int:
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if hard != resource.RLIM_INFINITY:
-        limit = min(hard, limit)
-    if descriptor_limit() < limit:
-        try:
-            resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
-        except (OSError, ValueError):
-            return False
+    return 1 << 62 if hard == resource.RLIM_INFINITY else hard
+
+
+def set_descriptor_limit(limit: int) -> bool:
+    try:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
+    except (OSError, ValueError):
+        return False
     return True
 
 

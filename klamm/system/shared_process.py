@@ -69,25 +69,7 @@ def sharing_process(*, uses_files: bool) -> Iterator[None]:
                 if _STATE.has_used_files:
                     DESCRIPTORS.reserve(0)
                 if SYSTEM.descriptor_limit() == _STATE.raised_limit != _STATE.former_limit:
-                    _lower_descriptor_limit(_STATE.former_limit)
-
-
-def may_open(count: int) -> bool:
-    """Whether this process can raise its limit of descriptors to `count`."""
-    if sys.platform == "win32":
-        return count <= SYSTEM.descriptor_limit()
-    else:
-        import resource
-
-        _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-        return hard == resource.RLIM_INFINITY or count <= hard
-
-
-def _lower_descriptor_limit(limit: int) -> None:
-    if sys.platform != "win32":
-        import resource
-
-        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
+                    SYSTEM.set_descriptor_limit(_STATE.former_limit)
 
 
 def keep_from_forks(own: S) -> S:

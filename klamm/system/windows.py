@@ -228,8 +228,11 @@ def descriptor_limit() -> int:
     return _DESCRIPTORS_MAX
 
 
-def raise_descriptor_limit(limit: int) -> bool:
-    return True
+highest_descriptor_limit = descriptor_limit
+
+
+def set_descriptor_limit(limit: int) -> bool:
+    return False
 
 
 # -- processes --

@@ -140,7 +140,7 @@ class Background:
             self._is_settled.set()
 
     async def _serve(self, resources: contextlib.ExitStack) -> None:
-        spec, ports = _completed(self._spec, as_processes=self._as_processes), Ports(is_holding=True)
+        spec, ports = _completed(self._spec, as_processes=self._as_processes), Ports(is_for_test=True)
         resources.callback(ports.release)
         if spec.secure is not None:
             spec = spec._replace(secure_dir=self._temporary_directory(resources))

@@ -18,7 +18,7 @@ from klamm import testing
 from klamm.launch.spec import ClusterSpec, setting_texts
 from klamm.server.config.profiles import TEST
 from klamm.system import real_time
-from klamm.system.shared_process import may_open
+from klamm.system.calls import SYSTEM
 from klamm.testing import fake_files
 from klamm.testing.background import TIMEOUT_S, Background, NodeStatus
 from klamm.testing.background import ClusterError as ClusterError
@@ -179,7 +179,7 @@ class Cluster:
         """Whether the cluster runs in a child process. Raises ClusterError if it must, and may not."""
         patched = _patched_by_greenlets()
         if self._process is None:
-            is_crowded = not may_open(_SHARED_DESCRIPTORS_MIN)
+            is_crowded = SYSTEM.highest_descriptor_limit() < _SHARED_DESCRIPTORS_MIN
             return testing.prefers_child or bool(patched) or fake_files.is_in_use() or is_crowded
         if self._process:
             return bool(patched) or fake_files.is_in_use()
