@@ -12,7 +12,6 @@ from typing import Final
 from klamm.cli.commands.parts import EXIT_STATUS, POSITIONS, add_command, count, not_empty, partition_numbers, position
 from klamm.cli.commands.parts import run as run
 from klamm.cli.commands.produce import separator
-from klamm.cli.commands.record_json import to_json
 from klamm.cli.connecting import plain, seconds
 from klamm.cli.progress import file_size, progress_bar
 from klamm.cli.record_streams import RecordPrinter
@@ -20,6 +19,7 @@ from klamm.client.blocking import Client
 from klamm.client.consumer import Consumer
 from klamm.client.offsets import Position
 from klamm.client.reading import Consumed
+from klamm.client.record_json import to_json
 
 _EPILOG: Final = f"""\
 It prints each value and a line end; null is an empty line. On a terminal, control characters are escaped. A group

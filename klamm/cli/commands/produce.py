@@ -16,13 +16,13 @@ from typing import Final
 
 from klamm.cli.commands.parts import EXIT_STATUS, add_command, amount, not_empty, partition_numbers
 from klamm.cli.commands.parts import run as run
-from klamm.cli.commands.record_json import from_json
 from klamm.cli.connecting import report
 from klamm.cli.progress import file_size, progress_bar
 from klamm.cli.record_streams import input_chunks, produce_lines, split_lines
 from klamm.client.blocking import Client
 from klamm.client.configs import BROKER, describe_configs
 from klamm.client.producing import NewRecord, Producer
+from klamm.client.record_json import from_json
 from klamm.client.routing import NoSuchPartition, find_topic
 from klamm.kproto.compression import NAMES
 from klamm.kproto.errors import KafkaError
