@@ -120,7 +120,7 @@ class Connections:
             return _group_reason(api_key, connection, groups)
         request: Any = None if known is None else known.request
         if api_key == apis.FETCH and request is not None:
-            count = self._broker.fetch_sessions.partition_count(request.session_id)
+            count = len(self._broker.fetch_sessions.partitions(request.session_id))
             count = count or sum(len(topic.partitions) for topic in request.topics)
             return f"new records in {count} partition{'' if count == 1 else 's'}, up to {request.max_wait_ms} ms" + (
                 f" or until there are {request.min_bytes:,} bytes" if request.min_bytes > 1 else ""

@@ -399,6 +399,9 @@ class KafkaError(Exception):
         self.message = info(code).message if message is None else message
         super().__init__(f"{name_of(code)}: {self.message}")
 
+    def __reduce__(self) -> tuple[type[KafkaError], tuple[int, str]]:
+        return KafkaError, (self.code, self.message)
+
     @property
     def sent(self) -> str | None:
         """The message in a response."""

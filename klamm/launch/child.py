@@ -1,22 +1,25 @@
 """A node as a child process: `NodeProcess` in the parent, and `main` in the child.
 
 The first line on the child's standard input is its plan, as JSON: a command line would show the passwords to all users.
-Later lines are `leave` and `stop`. The child also stops when the pipe closes, so it ends with its parent. It responds
-on its standard output with `serving` and `left`, and logs to its standard error.
+Later lines are `leave`, `stop`, and `call` for a part of a control. The child also stops when the pipe closes, so it
+ends with its parent. It responds on its standard output with `serving`, `left` and `result`, and logs to its standard
+error.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import json
 import sys
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Final
 
 from klamm.launch.logs import configure
-from klamm.launch.node import NodeInProcess, Serving
+from klamm.launch.node import NodeInProcess, Serving, not_running, result_unless_ended
 from klamm.launch.plan import ClusterPlan, NodePlan
 from klamm.launch.runner import NodeEnded, Runner, run_main, serve
 from klamm.launch.spec import ClusterSpec
@@ -52,6 +55,7 @@ class NodeProcess:
         """The exit status of its last run."""
         self._output = deque[str](maxlen=_OUTPUT_LINES)
         self._response: asyncio.Future[None] = self._loop.create_future()
+        self._numbers, self._calls = itertools.count(), dict[int, asyncio.Future[Any]]()
 
     async def start(self) -> None:
         """Raises NodeEnded, OSError. If it is cancelled, the process still has to be stopped."""
@@ -65,6 +69,20 @@ class NodeProcess:
         if not self.is_ready:
             message = f"{self.name} ended with {processes.status_text(self.status)} before it was ready"
             raise NodeEnded(message, "\n".join(self._output))
+
+    async def call(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
+        if self.process is None or not self.is_ready:
+            raise not_running(self)
+        number = next(self._numbers)
+        result = self._calls[number] = self._loop.create_future()
+        try:
+            self.process.send(f"call {_pickled((number, function, arguments))}", resumes=False)
+            value = await result_unless_ended(result, self)
+        finally:
+            del self._calls[number]
+        if isinstance(value, Exception):
+            raise value
+        return value
 
     async def leave(self) -> None:
         if self.is_ready:
@@ -92,6 +110,10 @@ class NodeProcess:
         if not line.startswith(b'{"event": '):  # printed while Python started, such as by a sitecustomize.py
             return
         message = json.loads(line)
+        if message["event"] == "result":
+            if (waiting := self._calls.get(message["number"])) is not None and not waiting.done():
+                waiting.set_result(_unpickled(message["value"]))
+            return
         if message["event"] == "serving":
             self.serving, self.is_ready = Serving(**message["serving"]), True
         if not self._response.done():
@@ -108,21 +130,43 @@ class NodeProcess:
         self.ended.set_result("" if is_clean else f"{self.name} ended with {processes.status_text(status)}")
 
 
+def _pickled(value: object) -> str:
+    import pickle
+    from base64 import b64encode
+
+    return b64encode(pickle.dumps(value)).decode()
+
+
+def _unpickled(text: str | bytes) -> Any:
+    import pickle
+    from base64 import b64decode
+
+    return pickle.loads(b64decode(text))  # safe: the pipes have only data from this module
+
+
 async def main() -> int:
     """The child. Returns its exit status."""
     output = processes.take_standard_output()
     stopping, lines = asyncio.Event(), asyncio.Queue[bytes]()
 
-    def respond(event: str, **more: Mapping[str, Any]) -> None:
+    def respond(event: str, **more: object) -> None:
         with contextlib.suppress(OSError, ValueError):  # the parent has ended, or the node
             output.write(f"\n{json.dumps({'event': event, **more})}\n")
             output.flush()
 
     async def follow_commands() -> None:
-        while await lines.get() != b"stop":
-            # Not awaited: a stop must not wait for a quorum that is gone.
-            asyncio.ensure_future(node.leave()).add_done_callback(lambda _: respond("left"))
+        # Nothing is awaited: a stop must not wait for a quorum that is gone.
+        while (line := await lines.get()) != b"stop":
+            if line == b"leave":
+                asyncio.ensure_future(node.leave()).add_done_callback(lambda _: respond("left"))
+            else:
+                number, function, arguments = _unpickled(line.removeprefix(b"call "))
+                asyncio.ensure_future(node.call(function, arguments)).add_done_callback(partial(called, number))
         stopping.set()
+
+    def called(number: int, call: asyncio.Future[Any]) -> None:
+        if not call.cancelled():
+            respond("result", number=number, value=_pickled(call.exception() or call.result()))
 
     processes.on_stop(stopping.set)
     processes.on_user_signal(lambda: None)  # meant for the parent, which restarts the nodes

@@ -6,17 +6,22 @@ import asyncio
 import errno
 import logging
 import os
-from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
 from klamm.log.disk.disk import Disk, RealDisk
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.features import KRAFT_VERSION
 
 if TYPE_CHECKING:
+    from klamm.control.inside import Inside
     from klamm.launch.plan import NodePlan
+    from klamm.launch.runner import NodeRunner
     from klamm.log.dirs.loading import Progress
     from klamm.server.config.broker_config import BrokerConfig
+    from klamm.server.http_services import HttpService
     from klamm.server.node import Node
 
 log = logging.getLogger(__name__)
@@ -50,6 +55,8 @@ class NodeInProcess:
         self.is_ready = False
         self.ended: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self._ending: asyncio.Future[None] | None = None
+        self._services: Mapping[str, HttpService] = {}
+        self._inside: Inside | None = None
 
     async def start(self) -> None:
         """Raises ConfigError, LogDirError, StorageError, InvalidMetaProperties, KafkaError, ProtocolError, OSError."""
@@ -106,6 +113,7 @@ class NodeInProcess:
         self.serving = Serving(
             node.node_id, os.getpid(), node.bootstrap_servers, sorted(config.roles), cluster_id, urls
         )
+        self._services = {} if services is None else services.running
         self.is_ready = True
         node.failed.add_done_callback(lambda _: self._end(node, is_clean=False))
 
@@ -132,6 +140,15 @@ class NodeInProcess:
                 message = "%s is %d, not %d: feature levels only apply to a new cluster. kafka-features changes them"
                 log.warning(message, name, stored.get(name, 0), level)
 
+    async def call(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
+        if self.is_ready:
+            if self._inside is None:
+                from klamm.control.inside import Inside
+
+                self._inside = Inside(self.node.broker, self._services)
+            return await result_unless_ended(self._inside.execute(function, arguments).future(), self)
+        raise not_running(self)
+
     async def leave(self) -> None:
         if self.is_ready:
             self._stops_with_others = True
@@ -153,9 +170,27 @@ class NodeInProcess:
         """Begin to end a node, once: it can fail while it is stopped."""
         if node is self.node and self.is_ready:
             self.is_ready = False
+            if self._inside is not None:
+                self._inside.close()
+                self._inside = None
             failure = node.failed.result() if node.failed.done() else ""
             if is_clean and not failure:
                 self._ending = asyncio.ensure_future(node.stop(awaits_successor=not self._stops_with_others))
             else:
                 self._ending = asyncio.ensure_future(node.halt())
             self._ending.add_done_callback(lambda _: self.ended.set_result(failure))
+
+
+def not_running(node: NodeRunner) -> KafkaError:
+    return KafkaError(errors.BROKER_NOT_AVAILABLE, f"node {node.serving.node_id} is not running")
+
+
+async def result_unless_ended(result: asyncio.Future[Any], node: NodeRunner) -> Any:
+    """Raises BROKER_NOT_AVAILABLE if the node ends first."""
+    try:
+        await asyncio.wait([result, node.ended], return_when=asyncio.FIRST_COMPLETED)
+        if result.done():
+            return result.result()
+    finally:
+        result.cancel()
+    raise not_running(node)

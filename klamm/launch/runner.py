@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import gc
 import sys
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -16,6 +16,7 @@ from klamm.metadata.storage_format import StorageError
 from klamm.server.config.profiles import DEFAULT_HOST
 
 if TYPE_CHECKING:
+    from klamm.control.order import Controlled
     from klamm.launch.node import Serving
     from klamm.launch.plan import ClusterPlan, NodePlan
 
@@ -55,6 +56,9 @@ class NodeRunner(Protocol):
     async def start(self) -> None:
         """Return when the node serves."""
 
+    async def call(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
+        """Run a part of a control inside the node; see `klamm.control`."""
+
     async def leave(self) -> None:
         """Hand over its partitions because all nodes are about to stop."""
 
@@ -68,7 +72,11 @@ class NodeRunner(Protocol):
 class Runner:
     """A cluster from its start to its end. Call `stop` or `kill` also if `start` has failed or was cancelled."""
 
-    def __init__(self, plan: ClusterPlan, nodes: Iterable[NodeRunner]) -> None:
+    def __init__(self, plan: ClusterPlan, nodes: Iterable[NodeRunner], *, has_controls: bool = False) -> None:
+        """`has_controls`: the caller uses them, also if the spec has no port for them."""
+        self._has_controls = has_controls
+        self.controlled: Controlled | None = None
+        """After the start, if the cluster has controls."""
         self.plan, self.nodes = plan, list(nodes)
         self.preset = plan.preset
         """What clients need; after the start with the address of the issuer of tokens."""
@@ -99,6 +107,12 @@ class Runner:
             for start in starts:
                 start.cancel()
             await asyncio.gather(*starts, return_exceptions=True)
+        if self._has_controls:
+            from klamm.control.order import Controlled
+            from klamm.runtime.clock import SystemClock
+
+            self.controlled = Controlled(self.nodes, SystemClock(asyncio.get_running_loop()))
+            await self.controlled.begin()
 
     async def stop(self) -> None:
         """Stop all nodes cleanly: brokers before separate controllers, which move their partitions."""

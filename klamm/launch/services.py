@@ -113,12 +113,13 @@ class HttpServices:
         )
         self._environ, self._is_console_remote = environ, is_console_remote
         self._opened: dict[str, HttpPort] = {}
+        self.running: dict[str, HttpService] = {}
 
     def new(self, broker: Broker, network: Network) -> list[Service]:
         from klamm.server.http_services import HttpPort
 
         access, to_peers = _protected(broker, network, self._environ)
-        services: dict[str, HttpService] = {}
+        services = self.running
         for row in SERVICES:
             if row.name in self._ports or SHARED in self._ports:
                 surroundings = Surroundings(

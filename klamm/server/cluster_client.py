@@ -21,6 +21,7 @@ from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scope, waited
 from klamm.server.network.call import Call, counted_header
 from klamm.server.network.policies import NO_POLICIES
+from klamm.server.network.request_counts import is_node
 from klamm.server.quotas.connection_quotas import canonical
 
 if TYPE_CHECKING:
@@ -71,7 +72,7 @@ class ClusterClient:
         self._user: Request | None = None
 
     def for_user(self, request: Request) -> Self:
-        """This client with the same connections, for the user who has sent `request`. Records need a user."""
+        """This client with the same connections, for the user who has sent `request`. Services need one for records."""
         client = copy(self)
         client._user = request
         return client
@@ -177,7 +178,7 @@ class ClusterClient:
             context = context_of(self._user, self._client_id, api.key, version)
             policies = (broker.policies or NO_POLICIES).of(context)
         if api.key in (apis.PRODUCE, apis.FETCH):
-            assert self._user is not None
+            assert self._user is not None or is_node(self._client_id)
         else:  # for all but records, the service has checked that its user is an administrator
             policies = policies._replace(authorizer=None)
         header, handler = counted_header(broker, context), None

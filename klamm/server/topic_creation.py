@@ -49,10 +49,12 @@ class TopicCreation:
         self._controller = controller
         self._metadata = metadata
         self._wait = ControllerWait(controller)
-        self._creating: set[str] = set()
+        self.creating: set[str] = set()
         """Names in requests to the controller that have no response yet."""
         self._deleted: dict[str, None] = {}
         """Names of deleted topics that have not been requested since, the latest last."""
+        self.automatic: set[bytes] = set()
+        """The ids of the topics that this broker has had created, until they are deleted."""
         self.auto_create = config.bool("auto.create.topics.enable")
         metadata.add_publisher(self._publish)
 
@@ -67,25 +69,25 @@ class TopicCreation:
         deleted = [name for name in names if name in self._deleted]
         for name in deleted:
             del self._deleted[name]
-        requested = [name for name in names if name not in self._creating]
+        requested = [name for name in names if name not in self.creating]
         if requested:
             topics = []
             for number, name in enumerate(requested, 1):
                 topics.append(self._creatable(name))
                 if number % TOPICS_PER_STEP == 0:
                     yield
-            self._creating.update(requested)
+            self.creating.update(requested)
             request = CreateTopicsRequest(topics=topics, timeout_ms=30000)
             self._controller.send(request).then(lambda result: self._created(requested, result))
         if deleted or not waits:
             return before
         exists = self._metadata.image.topics.by_name
-        missing = [name for name in names if name in self._creating and name not in exists]
+        missing = [name for name in names if name in self.creating and name not in exists]
         image = self._wait.respond(missing, lambda: self._metadata.image)
         return (yield image) if isinstance(image, Reply) else image
 
     def _created(self, names: Sequence[str], result: Message | Exception) -> None:
-        self._creating.difference_update(names)
+        self.creating.difference_update(names)
         self._wait.set_available(not isinstance(result, Exception))
         if isinstance(result, Exception):
             log.warning("no response to the creation of %s: %s", _first_names(names), result)
@@ -93,6 +95,7 @@ class TopicCreation:
         assert isinstance(result, CreateTopicsResponse)
         refused: dict[str, int] = {}
         reasons: dict[int, str] = {}
+        self.automatic.update(bytes(topic.topic_id) for topic in result.topics if not topic.error_code)
         for topic in result.topics:
             if topic.error_code not in (errors.NONE, errors.TOPIC_ALREADY_EXISTS):
                 refused[topic.name] = topic.error_code
@@ -106,6 +109,7 @@ class TopicCreation:
         if delta.topics is None:
             return
         exists = image.topics.by_name
+        self.automatic.difference_update(delta.topics.deleted_topics)
         for topic in delta.topics.deleted_topics.values():
             if topic.name not in exists:
                 self._deleted.pop(topic.name, None)

@@ -115,12 +115,13 @@ class ChildProcess:
         )
         self._watcher.start()
 
-    def send(self, line: str) -> None:
-        """Write a line to the child, unless it has ended. A suspended child continues, so that it can read it."""
+    def send(self, line: str, *, resumes: bool = True) -> None:
+        """Write a line to the child, unless it has ended. With `resumes`, a suspended child continues and reads it."""
         pipe = self._process.stdin
         if pipe is None or pipe.closed:
             return
-        SYSTEM.resume(self._process)
+        if resumes:
+            SYSTEM.resume(self._process)
         with contextlib.suppress(OSError):  # the pipe is broken
             pipe.write(f"{line}\n".encode())
             pipe.flush()

@@ -14,13 +14,13 @@ Begin with `cluster.py`. `background.py` runs the nodes beside the test, and `ho
 import sys
 from typing import TYPE_CHECKING
 
-__all__ = ["Cluster", "ClusterError", "ClusterNode"]
+__all__ = ["Cluster", "ClusterError", "ClusterNode", "ControlError", "Fault"]
 
 prefers_child = False
 """Whether a cluster without the argument `process` runs in a child process. The pytest plugin sets it."""
 
 if TYPE_CHECKING:
-    from klamm.testing.cluster import Cluster, ClusterError, ClusterNode
+    from klamm.testing.cluster import Cluster, ClusterError, ClusterNode, ControlError, Fault
 else:
     # Every run of pytest imports this package for the plugin, also if no test needs a cluster.
 

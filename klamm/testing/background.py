@@ -11,6 +11,7 @@ import weakref
 from collections.abc import Callable, Coroutine, Mapping
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from klamm.control.errors import ClusterError
 from klamm.launch.node import NodeInProcess, Serving
 from klamm.launch.plan import NodePlan, nodes_in, plan_cluster
 from klamm.launch.ports import Ports
@@ -21,6 +22,7 @@ from klamm.server.network.event_loop import new_event_loop
 from klamm.system.shared_process import sharing_process
 
 if TYPE_CHECKING:
+    from klamm.control.order import Controlled
     from klamm.launch.spec import ClusterSpec
 
 _real_lock: Final = threading.Lock
@@ -35,10 +37,6 @@ _QUICK: Final[Mapping[str, str]] = {
     "replica.lag.time.max.ms": "1000",
 }
 """Defaults for several nodes, so that a stopped node is detected quickly."""
-
-
-class ClusterError(RuntimeError):
-    """The cluster could not be started, or is not running."""
 
 
 class NodeStatus(NamedTuple):
@@ -88,7 +86,7 @@ class Background:
     def start_node(self, node_id: int) -> None:
         """Raises ClusterError."""
         try:
-            self._call(asyncio.wait_for(self._node(node_id).start(), TIMEOUT_S))
+            self._call(asyncio.wait_for(self._controlled.start_node(self._node(node_id)), TIMEOUT_S))
         except Exception as error:
             self.kill_node(node_id)
             raise _not_started(f"node {node_id}", error) from error
@@ -102,19 +100,34 @@ class Background:
     def kill_node(self, node_id: int) -> None:
         self._call(self._node(node_id).kill())
 
+    def control(self, name: str, arguments: Mapping[str, Any]) -> Any:
+        """Raises ControlError."""
+        from klamm.control.table import call
+
+        return self._call(call(self._controlled, name, arguments))
+
+    @property
+    def _controlled(self) -> Controlled:
+        if self._is_stopped:
+            raise ClusterError("the cluster has been stopped")
+        assert self._runner.controlled is not None
+        return self._runner.controlled
+
     def _node(self, node_id: int) -> NodeRunner:
         if self._is_stopped:
             raise ClusterError(f"the cluster of node {node_id} has been stopped")
         return next(node for node in self._runner.nodes if node.serving.node_id == node_id)
 
-    def _call(self, work: Coroutine[Any, Any, None]) -> None:
+    def _call(self, work: Coroutine[Any, Any, Any]) -> Any:
         assert self._loop is not None
         running = _real_lock()
         running.acquire()
         done = asyncio.run_coroutine_threadsafe(work, self._loop)
         done.add_done_callback(lambda _: running.release())
         running.acquire()  # if gevent has patched the process since the start, `result` would wait for a greenlet
-        done.result()
+        if done.cancelled():
+            raise ClusterError("the cluster has been stopped")
+        return done.result()
 
     def _end(self, timeout_s: float | None) -> None:
         self._is_stopped = True
@@ -154,7 +167,7 @@ class Background:
         # The variables that `klamm start` reads are meant for other brokers.
         environ = {name: value for name, value in os.environ.items() if not re.match("KAFKA_|CLUSTER_ID$", name)}
         plan = plan_cluster(spec, environ, ports)
-        runner = self._runner = Runner(plan, map(new_node, plan.nodes))
+        runner = self._runner = Runner(plan, map(new_node, plan.nodes), has_controls=True)
         try:
             if await runner.start_unless(self._stopping):
                 ports.nodes_listen()

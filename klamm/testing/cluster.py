@@ -5,30 +5,33 @@ Topics are created and deleted with Kafka's requests, in the same way for both.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
 import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType, TracebackType
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from klamm import testing
+from klamm.control.errors import ClusterError as ClusterError
+from klamm.control.errors import ControlError as ControlError
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
 from klamm.launch.spec import ClusterSpec, setting_texts
 from klamm.server.config.profiles import TEST
 from klamm.system import real_time
 from klamm.system.calls import SYSTEM
 from klamm.testing import fake_files
 from klamm.testing.background import TIMEOUT_S, Background, NodeStatus
-from klamm.testing.background import ClusterError as ClusterError
+from klamm.testing.controls import Controls, in_background
+from klamm.testing.faults import Fault as Fault
 from klamm.testing.imports import when_imported
 
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
     from klamm.testing.host import Host
 
-_T = TypeVar("_T")
 _SETTLE_PARTITION_S: Final = 0.05
 """Added for each partition that a broker has to create, for busy machines."""
 _POLL_S: Final = 0.002
@@ -112,7 +115,7 @@ class ClusterNode:
             raise ClusterError(f"node {self.node_id} is {state}")
 
 
-class Cluster:
+class Cluster(Controls):
     """Brokers that are ready when the `with` block begins, and completely removed when it ends.
 
     The arguments are those of `klamm start`. `config`: Kafka's settings; they override the profile. `brokers`: their
@@ -285,12 +288,12 @@ class Cluster:
         self.stop()
 
     async def __aenter__(self) -> Self:
-        return await _in_background(self.start)
+        return await in_background(self.start)
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await _in_background(self.stop)
+        await in_background(self.stop)
 
     def create_topic(
         self,
@@ -315,9 +318,21 @@ class Cluster:
             return len(client.run(offsets.list_offsets(led, offsets.EARLIEST, is_partial=True))) == len(led)
 
         replicas = -1 if replication_factor is None else replication_factor
-        settings = setting_texts(config or {}).items()
-        with self._client() as client:
-            client.run(topics.create_topic(name, partitions=partitions, replication_factor=replicas, config=settings))
+        settings = setting_texts(config or {})
+        creation = topics.create_topic(
+            name, partitions=partitions, replication_factor=replicas, config=settings.items()
+        )
+        try:
+            with self._client() as client:
+                client.run(creation)
+        except KafkaError as error:
+            if error.code != errors.TOPIC_ALREADY_EXISTS or os.getpid() != self._owner:
+                raise
+            try:  # a client may have had it created after a reset
+                given = {"partitions": partitions, "replication_factor": replication_factor, "config": settings}
+                self.control("create_topic", topic=name, **given)
+            except ControlError:
+                raise error from None
         self._await_everywhere(is_applied, partitions)
 
     def topics(self) -> list[str]:
@@ -340,16 +355,13 @@ class Cluster:
                 return row.leader_id
         raise NoSuchPartition(topic, partition)
 
-    def reset(self) -> None:
-        """Delete all topics and groups, for the next test. Clients can stay connected."""
-        from klamm.client.topics import delete_topics, list_topics
-
-        with self._client() as client:
-            deleted = client.run(list_topics())
-            client.run(delete_topics([topic.name for topic in deleted], if_exists=True))
-        # By id: clients and services can create a topic of the same name at once.
-        ids = {topic.topic_id for topic in deleted}
-        self._await_everywhere(lambda client, _: ids.isdisjoint(topic.topic_id for topic in client.run(list_topics())))
+    def control(self, name: str, /, **arguments: Any) -> Any:
+        background = self._running()
+        if os.getpid() != self._owner:
+            raise ClusterError(f"only the process that started the cluster can call {name}; others use control=True")
+        # Not for the others: the application under test runs during a wait.
+        with _real_files(background) if name == "node" else contextlib.nullcontext():
+            return background.control(name, arguments)
 
     def _client(self) -> Client:
         for node in self._brokers:
@@ -379,14 +391,3 @@ def _patched_by_greenlets() -> set[str]:
 def _real_files(background: Background | Host) -> contextlib.AbstractContextManager[None]:
     """For work of the cluster's thread in which Python's own modules use files or start processes."""
     return fake_files.paused() if isinstance(background, Background) else contextlib.nullcontext()
-
-
-async def _in_background(function: Callable[[], _T]) -> _T:
-    """Call a function on a thread with asyncio, and directly with any other event loop, such as that of trio."""
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
-        pass
-    else:
-        return await asyncio.to_thread(function)
-    return function()

@@ -16,12 +16,15 @@ import threading
 from base64 import b64decode, b64encode
 from typing import IO, TYPE_CHECKING, Any, Final
 
+from klamm.control.errors import ClusterError
 from klamm.launch.spec import ClusterSpec
 from klamm.system import processes
 from klamm.system.calls import SYSTEM
-from klamm.testing.background import TIMEOUT_S, Background, ClusterError, NodeStatus
+from klamm.testing.background import TIMEOUT_S, Background, NodeStatus
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from klamm.presets.preset import Preset
 
 _ARGUMENTS: Final = ("-P", "-m", "klamm.testing.host")
@@ -77,6 +80,9 @@ class Host:
 
     def kill_node(self, node_id: int) -> None:
         self._change("kill_node", node_id)
+
+    def control(self, name: str, arguments: Mapping[str, Any]) -> Any:
+        return self._call("control", name, arguments)
 
     def _change(self, method: str, node_id: int) -> None:
         self._call(method, node_id)

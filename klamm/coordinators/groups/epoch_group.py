@@ -22,7 +22,7 @@ from klamm.metadata.image.topics import EMPTY_TOPICS, TopicsImage
 if TYPE_CHECKING:
     from klamm.coordinators.groups.group_events import GroupEvents
     from klamm.coordinators.groups.group_topics import GroupTopics
-    from klamm.coordinators.runtime.coordinator_record import Entry
+    from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, Entry
 
 log = logging.getLogger(__name__)
 
@@ -67,6 +67,10 @@ class EpochGroup(Group, Generic[M]):
     @abstractmethod
     def apply(self, key: Any, value: Any) -> None:
         """Apply a record of the group, but not its last tombstone: that removes the group."""
+
+    @abstractmethod
+    def next_epoch(self) -> CoordinatorRecord:
+        """The record that raises the epoch, and changes nothing else."""
 
     def member(self, member_id: str) -> M:
         """Raises UNKNOWN_MEMBER_ID."""
@@ -152,6 +156,10 @@ class Sessions(Generic[G]):
         """End the deadlines of a member that is removed."""
         for kind in ("session", *other_kinds):
             changes.cancel_timer((kind, group_id, member_id), if_appended=True)
+
+    def expel(self, group_id: str, member_id: str, reason: str) -> Decision[None, Entry]:
+        """End the session of a member now."""
+        return self._expire(reason, None, ("session", group_id, member_id))
 
     def _deadline(self, reason: str, epoch: int | None = None) -> KeyedCommand:
         """The command of a timer. With `epoch`, the member stays if it has left that epoch by then."""

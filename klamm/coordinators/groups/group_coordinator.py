@@ -216,7 +216,11 @@ class GroupCoordinator:
 
         def execute(error: KafkaError | None) -> ConsumerGroupHeartbeatResponse | Reply[ConsumerGroupHeartbeatResponse]:
             return self.runtime.execute(
-                request.group_id, lambda shard: shard.consumers.heartbeat(context, request, error), heartbeat_error
+                request.group_id,
+                lambda shard: shard.check_dissolved(request.group_id, request.member_epoch).consumers.heartbeat(
+                    context, request, error
+                ),
+                heartbeat_error,
             )
 
         def with_pattern(pattern: str) -> Work[ConsumerGroupHeartbeatResponse]:
@@ -244,7 +248,11 @@ class GroupCoordinator:
         except KafkaError as error:
             return streams_error(error.code, error.message)
         return self.runtime.execute(
-            request.group_id, lambda shard: shard.streams.heartbeat(context, request), streams_error
+            request.group_id,
+            lambda shard: shard.check_dissolved(request.group_id, request.member_epoch).streams.heartbeat(
+                context, request
+            ),
+            streams_error,
         )
 
     # Offsets

@@ -64,6 +64,9 @@ class GroupEvents:
         event = GroupEvent(self.last, self._clock.time_ms(), group_id, kind, text, member_id, client_id, epoch, held)
         self._events.append(event)
 
+    def clear(self) -> None:
+        self._events.clear()
+
     def after(self, number: int, group_id: str | None = None) -> list[GroupEvent]:
         """Those after the event with that number, oldest first, of one group or of all."""
         if number >= self.last:

@@ -48,6 +48,7 @@ from klamm.coordinators.runtime.uncommitted import Uncommitted
 from klamm.kproto import errors
 from klamm.kproto import group_records as g
 from klamm.kproto import streams_group_records as s
+from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from klamm.kproto.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse
@@ -90,6 +91,8 @@ class GroupShard:
         self._settings, self._clock = settings, clock
         self.uncommitted = Uncommitted(high_watermark)
         self.groups: Groups = {}
+        self.dissolved: set[str] = set()
+        """Groups that a control has deleted while they had members."""
         self.offset_table = OffsetTable()
         self._rebalance = ClassicRebalance(self.groups, settings, clock, events)
         self.joins = ClassicJoin(self.groups, self._rebalance, settings, entropy)
@@ -99,7 +102,7 @@ class GroupShard:
         self.topics = GroupTopics()
         consumer = settings.consumer
         downgrade = Downgrade(self.groups, self._rebalance, self.topics, settings, clock)
-        removal = MemberRemoval(self.groups, self.topics, downgrade, events)
+        removal = self._removal = MemberRemoval(self.groups, self.topics, downgrade, events)
         parts = ShardParts(
             self.groups,
             self.topics,
@@ -254,9 +257,39 @@ class GroupShard:
     ) -> Decision[OffsetCommitResponse, Entry]:
         """OffsetCommit. Raises KafkaError if the group refuses it."""
         group = self.groups.get(request.group_id)
+        self.check_dissolved(request.group_id, request.generation_id_or_member_epoch)
         if group is not None:
             group.validate_offset_commit(api_version, request)
         return self.offsets.commit(api_version, request, prepared)
+
+    # Controls
+
+    def expel(self, group_id: str, member_id: str, reason: str) -> Decision[None, Entry]:
+        """End the session of a member now, if it is one."""
+        group = self.groups.get(group_id)
+        if isinstance(group, ClassicGroup):
+            return self._rebalance.expel(group, member_id, reason)
+        if isinstance(group, ShareGroup):
+            return self.shares.sessions.expel(group_id, member_id, reason)
+        if isinstance(group, StreamsGroup):
+            return self.streams.sessions.expel(group_id, member_id, reason)
+        return self._removal.expel(group_id, member_id, reason)
+
+    def rebalance(self, group_id: str, reason: str) -> Decision[None, Entry]:
+        """Begin a rebalance of a group with members, unless a classic one is running."""
+        changes, group = Changes(), self.groups[group_id]
+        if isinstance(group, ClassicGroup):
+            self._rebalance.prepare_or_complete(changes, group, reason)
+        elif isinstance(group, EpochGroup):
+            self._rebalance.events.add(group_id, "rebalance", reason, epoch=group.epoch + 1)
+            changes.records.append(group.next_epoch())
+        return changes.decide(None)
+
+    def check_dissolved(self, group_id: str, epoch: int) -> GroupShard:
+        """Returns this shard. Members of a dissolved group get UNKNOWN_MEMBER_ID: GROUP_ID_NOT_FOUND would end them."""
+        if epoch > 0 and group_id in self.dissolved and group_id not in self.groups:
+            raise KafkaError(errors.UNKNOWN_MEMBER_ID)
+        return self
 
     # The classic protocol, also in groups that have become consumer groups
 

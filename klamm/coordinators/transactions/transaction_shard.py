@@ -188,12 +188,18 @@ class TransactionShard:
 
     def abort_timed_out(self, transactional_id: str) -> Decision[None, Entry]:
         """Abort a transaction of `timed_out`."""
-        ports, now_ms = self._ports, self._ports.clock.time_ms()
         old = self.transactions.get(transactional_id)
-        if old is None or old.state is not State.ONGOING or not _is_timed_out(old, now_ms):
+        if old is None or old.state is not State.ONGOING or not _is_timed_out(old, self._ports.clock.time_ms()):
             return Decision(None)
         log.info("aborting the transaction of transactional id %s: open for %d ms", transactional_id, old.timeout_ms)
-        fenced = transitions.fence(old, ports.transaction_version(), now_ms, ports.new_producer_id)
+        return self.abort(transactional_id)
+
+    def abort(self, transactional_id: str) -> Decision[None, Entry]:
+        """Abort the open transaction of an id, if it has one, and fence its producer."""
+        ports, old = self._ports, self._get(transactional_id)
+        if old.state is not State.ONGOING:
+            return Decision(None)
+        fenced = transitions.fence(old, ports.transaction_version(), ports.clock.time_ms(), ports.new_producer_id)
         return self._end(transactional_id, fenced, None)
 
     def complete(self, ending: Ending) -> Decision[None, Entry]:

@@ -6,7 +6,7 @@ starves. Callers pass the time.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from copy import copy
 from typing import TYPE_CHECKING, Final
 
@@ -243,7 +243,7 @@ class FetchSessions:
     def __len__(self) -> int:
         return len(self._sessions)
 
-    def partition_count(self, session_id: int) -> int:
-        """The number of partitions in a session; 0 if there is none."""
+    def partitions(self, session_id: int) -> Collection[Key]:
+        """Those of a session; none if there is no such session."""
         session = self._sessions.get(session_id)
-        return 0 if session is None else len(session.wants)
+        return () if session is None else session.wants

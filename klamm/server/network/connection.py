@@ -116,7 +116,7 @@ class Connection(Stream):
         self._pending_count = 0  # the slots without a response
         self._in_flight_bytes = 0
         self._out: Encoded = []
-        self._eof = False
+        self.has_eof = False
         self._is_ended = False  # by this node
         self._error: ProtocolError | None = None  # the reason to close after the last response
         self._is_serving_later = False
@@ -174,7 +174,7 @@ class Connection(Stream):
         self._hooks.read_done()
 
     def eof_received(self) -> bool:
-        self._eof = True
+        self.has_eof = True
         if self._slots and not self._postponed:
             self._hooks.half_closed(self)
         return bool(self._slots or self._postponed) and not self.is_encrypted  # TLS has no half-closed connections
@@ -378,7 +378,7 @@ class Connection(Stream):
             error, self._error = self._error, None
             if error is not None:
                 self._fail(error)
-            elif self._eof:
+            elif self.has_eof:
                 self.close()
 
     def _write(self) -> None:

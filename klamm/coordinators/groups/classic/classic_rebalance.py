@@ -239,6 +239,16 @@ class ClassicRebalance:
             self.after_removal(changes, group, f"the session of member {member_id} expired")
         return changes.decide(None)
 
+    def expel(self, group: ClassicGroup, member_id: str, reason: str) -> Decision[None, Any]:
+        """End the session of a member now."""
+        changes, member = Changes(), group.members.get(member_id)
+        if member is not None:
+            self.events.add(group.group_id, "remove", reason, member_id=member_id, client_id=member.client_id)
+            changes.cancel_timer(("session", group.group_id, member_id))
+            self.drop(group, member)
+            self.after_removal(changes, group, f"member {member_id} was {reason}")
+        return changes.decide(None)
+
     def drop(self, group: ClassicGroup, member: ClassicMember) -> None:
         """Remove a member. A pending JoinGroup fails, so that its client joins as a new member."""
         group.respond_to_join(member, join_error(errors.UNKNOWN_MEMBER_ID, ""))

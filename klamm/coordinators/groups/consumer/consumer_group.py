@@ -11,7 +11,7 @@ from typing import Any
 from klamm.coordinators.groups.assignors.group_spec import Assignment
 from klamm.coordinators.groups.committing_group import CommittingGroup
 from klamm.coordinators.groups.consumer.consumer_member import NOTHING, ConsumerMember, Owned
-from klamm.coordinators.groups.consumer.consumer_records import described_by, group_tombstones, placed_by
+from klamm.coordinators.groups.consumer.consumer_records import described_by, group_record, group_tombstones, placed_by
 from klamm.coordinators.groups.consumer.subscriptions import ResolvedPattern, Subscriptions
 from klamm.coordinators.groups.epoch_group import NO_TARGET
 from klamm.coordinators.groups.group import CommitTopic
@@ -159,6 +159,9 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
 
     def stale_code(self, member: ConsumerMember) -> int:
         return errors.STALE_MEMBER_EPOCH if member.classic is None else errors.ILLEGAL_GENERATION
+
+    def next_epoch(self) -> CoordinatorRecord:
+        return group_record(self.group_id, self.epoch + 1, self.metadata_hash)
 
     def tombstones(self) -> list[CoordinatorRecord]:
         return list(group_tombstones(self.group_id, self.members, self.subscriptions.resolved))

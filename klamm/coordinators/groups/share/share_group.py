@@ -12,7 +12,13 @@ from klamm.coordinators.groups.assignors.group_spec import Assignment
 from klamm.coordinators.groups.epoch_group import NO_TARGET, EpochGroup
 from klamm.coordinators.groups.share.share_member import NOTHING, ShareMember
 from klamm.coordinators.groups.share.share_partitions import SharePartitions
-from klamm.coordinators.groups.share.share_records import described_by, group_tombstones, partitions_of, placed_by
+from klamm.coordinators.groups.share.share_records import (
+    described_by,
+    group_record,
+    group_tombstones,
+    partitions_of,
+    placed_by,
+)
 from klamm.coordinators.groups.shared_values import shared_set
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import errors
@@ -116,6 +122,9 @@ class ShareGroup(EpochGroup[ShareMember]):
 
     def _no_offsets(self) -> KafkaError:
         return KafkaError(errors.GROUP_ID_NOT_FOUND, f"Group {self.group_id} is not a consumer group.")
+
+    def next_epoch(self) -> CoordinatorRecord:
+        return group_record(self.group_id, self.epoch + 1, self.metadata_hash)
 
     def tombstones(self) -> list[CoordinatorRecord]:
         return list(group_tombstones(self.group_id, self.members))

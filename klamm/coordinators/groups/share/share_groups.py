@@ -86,7 +86,11 @@ class ShareGroups:
             return beat.response
 
         beat = self._runtime.execute(
-            request.group_id, lambda shard: shard.shares.heartbeat(context, request), heartbeat_error
+            request.group_id,
+            lambda shard: shard.check_dissolved(request.group_id, request.member_epoch).shares.heartbeat(
+                context, request
+            ),
+            heartbeat_error,
         )
         return mapped(beat, respond)
 

@@ -77,7 +77,7 @@ class ShareHeartbeat:
     ) -> None:
         self._groups, self._topics, self._settings = groups, topics, settings
         self._times, self._clock, self._events = times, clock, events
-        self._sessions = Sessions(ShareGroup, groups, events, self._remove)
+        self.sessions = Sessions(ShareGroup, groups, events, self._remove)
         self._requested_ms: dict[str, dict[bytes, int]] = {}
         """When partitions of a group's topics were last sent to the share coordinator."""
 
@@ -93,7 +93,7 @@ class ShareHeartbeat:
         """The group is loaded: its members have one session timeout to send a heartbeat."""
         timeout_ms = self._times_of(group.group_id).session_timeout_ms
         for member_id in group.members:
-            self._sessions.set_session(changes, group.group_id, member_id, timeout_ms)
+            self.sessions.set_session(changes, group.group_id, member_id, timeout_ms)
 
     def _times_of(self, group_id: str) -> GroupTimes:
         return self._times.of(self._topics.image, group_id, "share")
@@ -123,7 +123,7 @@ class ShareHeartbeat:
             self._requested_ms.pop(group_id, None)
             # The next member need not wait for the assignment interval.
             changes.records.append(records.target_epoch_record(group_id, epoch, 0))
-        self._sessions.cancel(changes, group_id, member.member_id)
+        self.sessions.cancel(changes, group_id, member.member_id)
 
     # Joining and staying
 
@@ -142,7 +142,7 @@ class ShareHeartbeat:
         times = self._times_of(group.group_id)
         epoch = self._update_epoch(changes, group, member, updated)
         placed = self._place(changes, group, updated, epoch, times.assignment_interval_ms)
-        self._sessions.set_session(changes, group.group_id, member_id, times.session_timeout_ms)
+        self.sessions.set_session(changes, group.group_id, member_id, times.session_timeout_ms)
         response = ShareGroupHeartbeatResponse(
             error_code=errors.NONE,
             member_id=member_id,

@@ -14,6 +14,7 @@ from klamm.coordinators.groups.streams.streams_records import (
     GroupFacts,
     described_by,
     facts_of,
+    group_record,
     group_tombstones,
     placed_by,
 )
@@ -168,6 +169,9 @@ class StreamsGroup(CommittingGroup[StreamsMember]):
     def assigned_since(self, member: StreamsMember, topic: CommitTopic, partition: int) -> int | None:
         readers = () if self.topology is None else self.topology.readers.get(topic.name, ())
         return next((member.epochs[name, partition] for name in readers if (name, partition) in member.epochs), None)
+
+    def next_epoch(self) -> CoordinatorRecord:
+        return group_record(self.group_id, self.epoch + 1, self.facts)
 
     def tombstones(self) -> list[CoordinatorRecord]:
         return list(group_tombstones(self.group_id, self.members))

@@ -75,7 +75,7 @@ class StreamsHeartbeat:
         self._groups, self._topics, self._settings, self._times = groups, topics, settings, times
         self._clock = clock
         self._events = events
-        self._sessions = Sessions(StreamsGroup, groups, events, self._remove)
+        self.sessions = Sessions(StreamsGroup, groups, events, self._remove)
         self._delayed: set[str] = set()
         """New groups whose first members wait for others."""
 
@@ -94,8 +94,8 @@ class StreamsHeartbeat:
         """The group is loaded: its members have one session timeout to send a heartbeat."""
         timeout_ms = self._times.of(self._topics.image, group.group_id, "streams").session_timeout_ms
         for member in group.members.values():
-            self._sessions.set_session(changes, group.group_id, member.member_id, timeout_ms)
-            self._sessions.set_rebalance_deadline(changes, group.group_id, member)
+            self.sessions.set_session(changes, group.group_id, member.member_id, timeout_ms)
+            self.sessions.set_rebalance_deadline(changes, group.group_id, member)
 
     # Leaving
 
@@ -128,7 +128,7 @@ class StreamsHeartbeat:
         if len(group.members) == 1:
             # The next member need not wait for the assignment interval.
             changes.records.append(records.target_epoch_record(group_id, epoch, 0))
-        self._sessions.cancel(changes, group_id, member.member_id, "rebalance")
+        self.sessions.cancel(changes, group_id, member.member_id, "rebalance")
 
     # Joining and staying
 
@@ -158,7 +158,7 @@ class StreamsHeartbeat:
         elif epoch > group.target_epoch:
             delay = "assignment interval"
         moved = self._reconcile(changes, group, updated, target, owned)
-        self._sessions.set_session(changes, group_id, updated.member_id, times.session_timeout_ms)
+        self.sessions.set_session(changes, group_id, updated.member_id, times.session_timeout_ms)
         if request.shutdown_application:
             group.request_shutdown(updated.member_id)
         status = statuses(group, moved, application.configured, delay, values.required_tags)
@@ -275,7 +275,7 @@ class StreamsHeartbeat:
         moved = reconciled(member, target, owned, group.holders)
         if moved != member:
             changes.records.append(records.current_record(group.group_id, moved))
-            self._sessions.set_rebalance_deadline(changes, group.group_id, moved)
+            self.sessions.set_rebalance_deadline(changes, group.group_id, moved)
         return moved
 
 

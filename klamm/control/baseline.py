@@ -1,0 +1,104 @@
+"""The settings, ACLs, quotas, users, tokens and feature levels after the start, and the way back to them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Any
+
+from klamm.control.errors import NotYet
+from klamm.kproto import metadata_records as m
+from klamm.metadata.image.image import EMPTY, TOPIC_RESOURCE, MetadataImage
+from klamm.runtime.steps import Work, in_parts, waited
+
+if TYPE_CHECKING:
+    from klamm.control.inside import Inside
+    from klamm.control.order import Order
+    from klamm.kproto.schema import Message
+
+_RECORDS_PER_BATCH = 1000
+
+
+class Baseline:
+    """`image` has no brokers and no topics."""
+
+    image = EMPTY
+
+
+async def remember_metadata(order: Order) -> None:
+    order.cluster.kept(Baseline).image = max(await order.on_brokers(_without_topics), key=lambda image: image.offset)
+
+
+def _without_topics(inside: Inside) -> Work[MetadataImage]:
+    yield
+    image = inside.broker.metadata.image
+    configs = {resource: values for resource, values in image.configs.items() if resource[0] != TOPIC_RESOURCE}
+    return image._replace(cluster=EMPTY.cluster, topics=EMPTY.topics, configs=configs)
+
+
+async def restore_metadata(order: Order, baseline: Baseline) -> None:
+    async def attempt() -> None:
+        if not any([await order.on(node, _restore, baseline.image) for node in order.running]):
+            raise NotYet("the cluster has no active controller: most of the controllers must be running")
+
+    await order.until(lambda: order.on_any(_restore_features, baseline.image.features))
+    await order.until(attempt)
+
+
+def _restore_features(inside: Inside, levels: Mapping[str, int]) -> Work[None]:
+    """Those that Kafka can lower again."""
+    from klamm.metadata.features import KRAFT_VERSION, METADATA_VERSION
+
+    now = inside.broker.metadata.image.features
+    changed = {name for name in {*now, *levels} if now.get(name) != levels.get(name)} - {
+        METADATA_VERSION,
+        KRAFT_VERSION,
+    }
+    if changed:
+        from klamm.client.operation import TIMEOUT_MS, check
+        from klamm.client.routing import send_to_controller
+        from klamm.kproto.messages.update_features import UpdateFeaturesRequest
+
+        rows = [
+            UpdateFeaturesRequest.FeatureUpdateKey(
+                feature=name,
+                max_version_level=levels.get(name, 0),
+                upgrade_type=1 if levels.get(name, 0) > now.get(name, 0) else 3,
+            )
+            for name in sorted(changed)
+        ]
+        request = UpdateFeaturesRequest(timeout_ms=TIMEOUT_MS, feature_updates=rows)
+        check(*(yield from inside.run(send_to_controller(request, lambda response: [response]))))
+
+
+def _restore(inside: Inside, wanted: MetadataImage) -> Work[bool]:
+    """Returns whether this is the active controller. Passwords are not known, so requests could not do this."""
+    from klamm.log.machine import Decision
+
+    metadata = inside.broker.metadata
+    if not metadata.is_active:
+        return False
+    for records in in_parts(list(_changes(metadata.image, wanted)), _RECORDS_PER_BATCH):
+        yield from waited(metadata.execute(lambda: Decision(None, records)))  # noqa: B023  # awaited here
+    return True
+
+
+def _changes(now: MetadataImage, wanted: MetadataImage) -> Iterator[Message]:
+    for resource in {**now.configs, **wanted.configs}:
+        if resource[0] != TOPIC_RESOURCE:
+            for name, value in _different(now.config(*resource), wanted.config(*resource)):
+                yield m.ConfigRecord(resource_type=resource[0], resource_name=resource[1], name=name, value=value)
+    for entity in {**now.client_quotas, **wanted.client_quotas}:
+        rows = [m.ClientQuotaRecord.EntityData(entity_type=kind, entity_name=name) for kind, name in entity]
+        for key, rate in _different(now.client_quotas.get(entity, {}), wanted.client_quotas.get(entity, {})):
+            yield m.ClientQuotaRecord(entity=rows, key=key, value=rate or 0.0, remove=rate is None)
+    for (mechanism, name), user in _different(now.scram_credentials, wanted.scram_credentials):
+        yield user or m.RemoveUserScramCredentialRecord(name=name, mechanism=mechanism)
+    for acl_id, acl in _different(now.acls, wanted.acls):
+        yield acl or m.RemoveAccessControlEntryRecord(id=acl_id)
+    for token_id, token in _different(now.delegation_tokens, wanted.delegation_tokens):
+        yield token or m.RemoveDelegationTokenRecord(token_id=token_id)
+
+
+def _different(now: Mapping[Any, Any], wanted: Mapping[Any, Any]) -> list[tuple[Any, Any]]:
+    """The keys with their wanted value, or None."""
+    return [(key, wanted.get(key)) for key in {**now, **wanted} if now.get(key) != wanted.get(key)]

@@ -1,0 +1,73 @@
+"""Which consumers fetch which partitions, while a wait for a group needs to know that."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING, Any
+
+from klamm.kproto import apis
+from klamm.server.network.request_counts import is_node
+
+if TYPE_CHECKING:
+    from klamm.control.inside import Inside
+    from klamm.kproto.request import RequestContext, TopicPartition
+    from klamm.kproto.schema import Message
+    from klamm.runtime.steps import Work
+    from klamm.server.broker import Broker
+    from klamm.server.network.call import Call
+
+
+class Fetches:
+    """An `Observer`. A Fetch does not name its group, so it is known by client id and connection."""
+
+    def __init__(self, broker: Broker) -> None:
+        self._broker = broker
+        self.waits: set[int] = set()
+        self._pending: dict[Call, int] = {}
+        """With the time at which each began, in Kafka's time like the events of groups."""
+        self._began_ms: dict[tuple[str, TopicPartition, int], int] = {}
+        """Client id, partition and connection -> its last Fetch."""
+
+    def wants(self, context: RequestContext) -> bool:
+        return context.api_key == apis.FETCH and not is_node(context.client_id)
+
+    def began(self, call: Call) -> None:
+        self._pending[call] = self._broker.kafka_clock.time_ms()
+
+    def ended(self, call: Call, response: Message | None) -> None:
+        self._note(call, self._pending.pop(call))
+
+    def _note(self, call: Call, began_ms: int) -> None:
+        request: Any = call.request
+        if request is None or not self.waits:
+            return
+        keys = [(topic.topic or topic.topic_id, row.partition) for topic in request.topics for row in topic.partitions]
+        by_id = self._broker.metadata.image.topics.by_id
+        for topic, index in (*keys, *self._broker.fetch_sessions.partitions(request.session_id)):
+            if isinstance(topic, str) or topic in by_id:
+                partition = topic if isinstance(topic, str) else by_id[topic].name, index
+                self._began_ms[call.context.client_id or "", partition, id(call.connection)] = began_ms
+
+    def since(self, time_ms: int) -> Counter[tuple[str, TopicPartition]]:
+        """Client id and partition -> on how many connections it was fetched."""
+        for call, began_ms in self._pending.items():
+            self._note(call, began_ms)
+        return Counter(key[:2] for key, began_ms in self._began_ms.items() if began_ms >= time_ms)
+
+    def forget(self) -> None:
+        self._began_ms.clear()
+
+
+def watch_fetches(inside: Inside, wait: int, is_on: bool) -> Work[None]:
+    """For the wait with that number. Requests cost more meanwhile."""
+    fetches = inside.kept(Fetches)
+    (fetches.waits.add if is_on else fetches.waits.discard)(wait)
+    inside.broker.observe(fetches, bool(fetches.waits))
+    if not fetches.waits:
+        fetches.forget()
+    yield
+
+
+def fetched_since(inside: Inside, wait: int, time_ms: int) -> Work[Counter[tuple[str, TopicPartition]]]:
+    yield from watch_fetches(inside, wait, True)  # the broker may have started since
+    return inside.kept(Fetches).since(time_ms)

@@ -1,0 +1,172 @@
+"""The controls of groups: `expel`, `rebalance` and `events`."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from fnmatch import fnmatchcase
+from functools import partial
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
+
+from klamm.client.operation import FindCoordinator
+from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
+from klamm.control.inside import Inside
+from klamm.control.order import Order
+from klamm.control.presence import Presence
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.log.machine import Decision
+from klamm.runtime.steps import Work, waited
+
+if TYPE_CHECKING:
+    from klamm.client.operation import Operation
+    from klamm.coordinators.groups.group import Group
+    from klamm.coordinators.groups.group_shard import GroupShard
+
+R = TypeVar("R")
+P = ParamSpec("P")
+
+
+async def expel(order: Order, *, group: str, client_id: str = "*") -> dict[str, Any]:
+    members = await _with_group(order, lambda: on_coordinator(order, group, expel_members, client_id))
+    if not members:
+        which = "" if client_id == "*" else f" with the client id {client_id}"
+        raise ControlError(NOT_FOUND, f"group {group} has no member{which}")
+    return {"members": members}
+
+
+async def rebalance(order: Order, *, group: str) -> dict[str, Any]:
+    before = await _with_group(order, lambda: on_coordinator(order, group, _begin_rebalance))
+    return {"epoch": await _with_group(order, lambda: on_coordinator(order, group, _stable_after, before))}
+
+
+async def events(order: Order, *, group: str | None = None) -> list[dict[str, Any]]:
+    rows = [row for of_broker in await order.on_brokers(_events, group) for row in of_broker]
+    return sorted(rows, key=lambda row: row["time"])
+
+
+async def _with_group(order: Order, attempt: Callable[[], Awaitable[R]]) -> R:
+    try:
+        return await order.until(attempt)
+    except KafkaError as error:
+        if error.code == errors.GROUP_ID_NOT_FOUND:
+            raise ControlError(NOT_FOUND, error.message) from None
+        raise
+
+
+async def on_coordinator(
+    order: Order,
+    group_id: str,
+    function: Callable[Concatenate[Inside, str, P], Work[R]],
+    *arguments: P.args,
+    **_: P.kwargs,
+) -> R:
+    """The result of a function inside the coordinator of a group. Raises KafkaError, also if that has just moved."""
+    node_id = await order.on_any(_coordinator, group_id)
+    if node_id not in order.cluster.nodes:
+        raise ControlError(CONFLICT, f"group {group_id} is on broker {node_id}, which was started elsewhere")
+    result: R = await order.node(node_id).call(function, (group_id, *arguments))
+    return result
+
+
+# -- inside a broker --
+
+
+def _coordinator(inside: Inside, group_id: str) -> Work[int]:
+    def find() -> Operation[int]:
+        node_id: int = yield FindCoordinator(group_id)
+        return node_id
+
+    try:
+        return (yield from inside.run(find()))
+    except KafkaError as error:
+        raise _no_group(group_id) if error.code == errors.GROUP_ID_NOT_FOUND else error from None
+
+
+def _no_group(group_id: str) -> KafkaError:
+    return KafkaError(errors.GROUP_ID_NOT_FOUND, f"group {group_id} does not exist")
+
+
+def group_of(inside: Inside, group_id: str) -> Group:
+    """Raises KafkaError unless this broker has the group."""
+    group = inside.broker.groups.runtime.shard(group_id).groups.get(group_id)
+    if group is None:
+        raise _no_group(group_id)
+    return group
+
+
+def epoch_of(group: Group) -> int:
+    """That of the group, or the generation of a classic one."""
+    epoch: int = getattr(group, "generation_id" if group.type_name == "classic" else "epoch")
+    return epoch
+
+
+def commit(inside: Inside, group_id: str, command: Callable[[GroupShard], Decision[Any, Any]]) -> Work[None]:
+    """Run a command on the shard of a group, and wait for its commit. Raises KafkaError."""
+    runtime = inside.broker.groups.runtime
+    if code := (yield from waited(runtime.execute(group_id, lambda shard: command(shard).map(lambda _: 0), int))):
+        raise KafkaError(code)
+
+
+def expel_members(inside: Inside, group_id: str, client_id: str = "*") -> Work[list[dict[str, str]]]:
+    """Returns the members that were removed, once that is committed."""
+    rows = remove_members(inside, group_id, client_id)
+    yield from commit(inside, group_id, lambda _: Decision(None))
+    return rows
+
+
+def remove_members(inside: Inside, group_id: str, client_id: str = "*") -> list[dict[str, str]]:
+    """The same in one step, so that no member joins between two removals."""
+    members = group_of(inside, group_id).members.items()
+    rows = [{"member_id": key, "client_id": each.client_id} for key, each in members]
+    rows = [row for row in rows if fnmatchcase(row["client_id"] or "", client_id)]
+    for row in rows:
+        inside.kept(Presence).expelling((group_id, row["member_id"]))
+        inside.broker.groups.runtime.run(group_id, partial(_expel, group_id, row["member_id"]))
+    return rows
+
+
+def _expel(group_id: str, member_id: str, shard: GroupShard) -> Decision[None, Any]:
+    return shard.expel(group_id, member_id, "expelled by a control")
+
+
+def _begin_rebalance(inside: Inside, group_id: str) -> Work[int]:
+    """Returns the epoch before."""
+    group = group_of(inside, group_id)
+    if group.is_empty:
+        raise ControlError(CONFLICT, f"group {group_id} has no members")
+    epoch = epoch_of(group)
+    yield from commit(inside, group_id, lambda shard: shard.rebalance(group_id, "ordered by a control"))
+    return epoch
+
+
+def check_stable(group: Group) -> None:
+    """Raises NotYet unless all members have their assignment."""
+    if group.state_name != "Stable":
+        raise NotYet(f"group {group.group_id} is in the state {group.state_name}")
+    if group.type_name == "share" and any(member.epoch != epoch_of(group) for member in group.members.values()):
+        raise NotYet(f"a member of group {group.group_id} lacks its latest assignment")
+
+
+def _stable_after(inside: Inside, group_id: str, epoch: int) -> Work[int]:
+    yield
+    group = group_of(inside, group_id)
+    check_stable(group)
+    if epoch_of(group) <= epoch:
+        raise NotYet(f"the members of group {group_id} have not joined again")
+    return epoch_of(group)
+
+
+def _events(inside: Inside, group_id: str | None) -> Work[list[dict[str, Any]]]:
+    yield
+    return [
+        {
+            "time": event.time_ms,
+            "group": event.group_id,
+            "kind": event.kind,
+            "text": event.text,
+            "member_id": event.member_id,
+            "client_id": event.client_id,
+            "epoch": event.epoch,
+        }
+        for event in inside.broker.groups.events.after(0, group_id)
+    ]

@@ -1,0 +1,67 @@
+"""The side of controls that is inside a node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from klamm.runtime.reply import Reply
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from klamm.client.operation import Operation
+    from klamm.runtime.steps import Work
+    from klamm.server.broker import Broker
+    from klamm.server.cluster_client import ClusterClient
+    from klamm.server.http_services import HttpService
+
+R = TypeVar("R")
+
+CLIENT_ID: Final = "klamm-node-control"
+"""That of a node: no fault rule applies to it."""
+_REQUEST_MS: Final = 10_000
+
+
+class Inside:
+    """One run of one node. On a node that is only a controller, `broker` lacks most of its ports.
+
+    `services`: the HTTP services that are switched on, by name.
+    """
+
+    def __init__(self, broker: Broker, services: Mapping[str, HttpService]) -> None:
+        self.broker, self.services = broker, services
+        self._kept: dict[Callable[..., Any], Any] = {}
+
+    def kept(self, kind: Callable[[Broker], R]) -> R:
+        """The one object of a class for this run of the node."""
+        if kind not in self._kept:
+            self._kept[kind] = kind(self.broker)
+        kept: R = self._kept[kind]
+        return kept
+
+    @cached_property
+    def _client(self) -> ClusterClient:
+        from klamm.server.cluster_client import ClusterClient
+
+        return ClusterClient(self.broker, CLIENT_ID, _REQUEST_MS)
+
+    def run(self, operation: Operation[R]) -> Work[R]:
+        """The result of an operation of `klamm.client`, with all rights. Raises KafkaError."""
+        return self._client.run(operation)
+
+    def execute(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Reply[Any]:
+        """Do the work of `function(self, *arguments)`. The reply stays pending if the node ends."""
+
+        def work() -> Work[Any]:
+            yield  # so that there is a reply, also for an error
+            return (yield from function(self, *arguments))
+
+        reply = self.broker.runtime.steps.begin(work())
+        assert isinstance(reply, Reply)
+        return reply
+
+    def close(self) -> None:
+        if "_client" in vars(self):
+            self._client.close()

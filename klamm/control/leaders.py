@@ -1,0 +1,115 @@
+"""The control `move`: a real change of a partition's leader. Coordinators are the leaders of internal partitions."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from klamm.client.operation import TIMEOUT_MS, check
+from klamm.client.routing import NoSuchPartition, send_to_controller
+from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
+from klamm.control.inside import Inside
+from klamm.control.order import Order
+from klamm.coordinators.groups.group_coordinator import GROUP_METADATA_TOPIC
+from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
+from klamm.kproto import errors
+from klamm.kproto.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
+from klamm.kproto.messages.elect_leaders import ElectLeadersRequest
+from klamm.kproto.request import TopicPartition
+from klamm.metadata.image.partition import PartitionRegistration
+from klamm.runtime.steps import Work
+
+
+async def move(
+    order: Order,
+    *,
+    topic: str | None = None,
+    partition: int | None = None,
+    group: str | None = None,
+    transactional_id: str | None = None,
+    to: int | None = None,
+) -> dict[str, Any]:
+    if [topic, group, transactional_id].count(None) != 2 or (partition is not None and topic is None):
+        raise ControlError(BAD_ARGUMENT, "move takes one of: topic [partition], group, transactional_id")
+    await order.settle()
+    await order.on_any(_check_destination, to)
+    moved = topic or "", partition or 0
+    if topic is None:
+        internal = TRANSACTION_STATE_TOPIC if group is None else GROUP_METADATA_TOPIC
+        moved = await order.until(lambda: order.on_any(_partition_for, internal, group or transactional_id or ""))
+    replicas = await order.on_any(_new_replicas, moved, to)
+    await order.until(lambda: order.on_any(_lead, moved, replicas))
+    await order.settle()
+    if replicas[0] in order.cluster.nodes:
+        await order.until(lambda: order.on(order.node(replicas[0]), _check_loaded, moved[0]))
+    return {"leader": replicas[0]}
+
+
+def _live(inside: Inside) -> list[int]:
+    return [broker_id for broker_id, each in inside.broker.metadata.image.cluster.brokers.items() if not each.fenced]
+
+
+def _check_destination(inside: Inside, to: int | None) -> Work[None]:
+    yield
+    live = _live(inside)
+    if to is None and len(live) < 2:
+        raise ControlError(CONFLICT, "no other broker is running: a cluster with several brokers is needed")
+    if to is not None and to not in live:
+        status = CONFLICT if to in inside.broker.metadata.image.cluster.brokers else NOT_FOUND
+        raise ControlError(status, f"{to} is not a running broker; these are {', '.join(map(str, live))}")
+
+
+def _partition_for(inside: Inside, topic: str, key: str) -> Work[TopicPartition]:
+    broker = inside.broker
+    if topic not in broker.metadata.image.topics.by_name:
+        yield from broker.topics.create([topic])
+        raise NotYet(f"topic {topic} does not exist")
+    return topic, (broker.groups if topic == GROUP_METADATA_TOPIC else broker.transactions).partition_for(key)
+
+
+def _registration(inside: Inside, partition: TopicPartition) -> PartitionRegistration:
+    name, index = partition
+    topic = inside.broker.metadata.image.topics.by_name.get(name)
+    if topic is None or index not in topic.partitions:
+        raise ControlError(NOT_FOUND, NoSuchPartition(name, None if topic is None else index).message)
+    return topic.partitions[index]
+
+
+def _new_replicas(inside: Inside, partition: TopicPartition, to: int | None) -> Work[list[int]]:
+    """With the new leader first, or Kafka's balancing would move it back. One without a replica gets the leader's."""
+    yield
+    now, live = _registration(inside, partition), _live(inside)
+    if to is None:
+        to = next(each for each in (*now.isr, *now.replicas, *live) if each != now.leader and each in live)
+    given_up = to if to in now.replicas else now.leader if now.leader >= 0 else now.replicas[0]
+    return [to, *(each for each in now.replicas if each != given_up)]
+
+
+def _lead(inside: Inside, partition: TopicPartition, replicas: list[int]) -> Work[None]:
+    """The next step towards these replicas. Raises NotYet until the first one leads."""
+    now, (name, index) = _registration(inside, partition), partition
+    request: Any
+    if [each for each in now.replicas if each not in now.removing_replicas] != replicas:
+        topic = AlterPartitionReassignmentsRequest.ReassignableTopic
+        rows = [topic.ReassignablePartition(partition_index=index, replicas=replicas)]
+        request = AlterPartitionReassignmentsRequest(timeout_ms=TIMEOUT_MS, topics=[topic(name=name, partitions=rows)])
+        results = yield from inside.run(send_to_controller(request, lambda response: [response]))
+        check(*results, *results[0].responses[0].partitions)
+    elif now.adding_replicas or now.removing_replicas or replicas[0] not in now.isr:
+        raise NotYet(f"broker {replicas[0]} is not an in-sync replica of {name}-{index}")
+    elif now.leader != replicas[0]:
+        chosen = [ElectLeadersRequest.TopicPartitions(topic=name, partitions=[index])]
+        request = ElectLeadersRequest(election_type=0, topic_partitions=chosen, timeout_ms=TIMEOUT_MS)
+        results = yield from inside.run(send_to_controller(request, lambda response: [response]))
+        elected = results[0].replica_election_results[0].partition_result
+        check(*results, *(row for row in elected if row.error_code != errors.ELECTION_NOT_NEEDED))
+    else:
+        return
+    raise NotYet(f"broker {replicas[0]} does not lead {name}-{index} yet")
+
+
+def _check_loaded(inside: Inside, topic: str) -> Work[None]:
+    yield
+    broker = inside.broker
+    coordinator = broker.transactions if topic == TRANSACTION_STATE_TOPIC else broker.groups
+    if coordinator.runtime.is_loading:
+        raise NotYet(f"broker {broker.node_id} is loading its groups or transactions")

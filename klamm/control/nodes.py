@@ -1,0 +1,26 @@
+"""The control `node`."""
+
+from __future__ import annotations
+
+from typing import Any, Literal
+
+from klamm.control.errors import CONFLICT, ControlError
+from klamm.control.order import Order
+
+
+async def node(order: Order, *, id: int, do: Literal["kill", "stop", "start", "restart"]) -> dict[str, Any]:
+    chosen = order.node(id)
+    if chosen.is_ready == (do == "start"):
+        raise ControlError(CONFLICT, f"node {id} is {'already running' if chosen.is_ready else 'not running'}")
+    if do != "start":
+        await order.cluster.end_node(chosen, is_clean=do != "kill")
+    if do in ("start", "restart"):
+        order.waits_for(f"node {id} does not serve yet: most of the controllers must be running")
+        try:
+            await order.cluster.start_node(chosen)
+        except BaseException as error:
+            await chosen.kill()
+            if isinstance(error, Exception):
+                raise ControlError(CONFLICT, f"node {id} did not start: {error}") from None
+            raise
+    return {"id": id, "is_running": chosen.is_ready}

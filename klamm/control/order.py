@@ -1,0 +1,206 @@
+"""The side of controls that is outside the nodes: the cluster, and one call of a control on it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypeAlias, TypeVar
+
+from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.runtime.reply import Reply
+
+if TYPE_CHECKING:
+    from klamm.control.inside import Inside
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.steps import Work
+
+R = TypeVar("R")
+P = ParamSpec("P")
+InNode: TypeAlias = "Callable[Concatenate[Inside, P], Work[R]]"
+
+_POLL_FIRST_MS, _POLL_MAX_MS = 1, 20
+_PASSING: Final = frozenset({errors.BROKER_NOT_AVAILABLE, errors.NOT_CONTROLLER})
+"""With those that Kafka calls retriable: errors after which a wait goes on."""
+
+
+class Identity(Protocol):
+    @property
+    def node_id(self) -> int: ...
+
+    @property
+    def roles(self) -> Sequence[str]: ...
+
+
+class Node(Protocol):
+    """A node in this process or in a child, as `klamm.launch` runs it."""
+
+    @property
+    def serving(self) -> Identity: ...
+
+    @property
+    def is_ready(self) -> bool: ...
+
+    async def start(self) -> None: ...
+
+    async def stop(self) -> None: ...
+
+    async def kill(self) -> None: ...
+
+    async def call(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
+        """See `Inside.execute`. Raises BROKER_NOT_AVAILABLE if the node is not running, or ends meanwhile."""
+
+
+class Controlled:
+    """A cluster whose nodes have started, and what its controls keep. Create it in the event loop of the nodes."""
+
+    def __init__(self, nodes: Iterable[Node], clock: Clock) -> None:
+        self.clock = clock
+        self.nodes = {node.serving.node_id: node for node in nodes}
+        self.exclusive = asyncio.Lock()
+        self.repeated: dict[Hashable, tuple[Callable[..., Any], Sequence[Any]]] = {}
+        """Functions with their arguments, which are called inside each broker that starts again."""
+        self.on_reset: dict[Hashable, Callable[[Order], Awaitable[None]]] = {}
+        """What a control that has been used must undo in a reset, before all else."""
+        self.seed: Callable[[Order], Awaitable[None]] | None = None
+        """Creates what was declared for the start."""
+        self.down: dict[int, asyncio.Future[None]] = {}
+        """The nodes that a control has ended. Each future is resolved when its node serves again."""
+        self._kept: dict[Callable[[], Any], Any] = {}
+
+    def kept(self, kind: Callable[[], R]) -> R:
+        """The one object of a class for the life of the cluster."""
+        if kind not in self._kept:
+            self._kept[kind] = kind()
+        kept: R = self._kept[kind]
+        return kept
+
+    def order(self, timeout_s: float) -> Order:
+        return Order(self, timeout_s)
+
+    async def begin(self) -> None:
+        """Remember the state after the start, and watch what controls need to know."""
+        from klamm.control.baseline import remember_metadata
+        from klamm.control.presence import watch_members
+
+        order = self.order(0)
+        await order.repeat("members", watch_members)
+        await remember_metadata(order)
+
+    async def end_node(self, node: Node, *, is_clean: bool) -> None:
+        """Stop or kill a node. Its owner does not take that for a failure."""
+        self.down.setdefault(node.serving.node_id, asyncio.get_running_loop().create_future())
+        await (node.stop() if is_clean else node.kill())
+
+    async def start_node(self, node: Node) -> None:
+        """Start a node that has ended. Raises what its start raises."""
+        await node.start()
+        if (back := self.down.pop(node.serving.node_id, None)) is not None:
+            back.set_result(None)
+        for function, arguments in list(self.repeated.values()) if "broker" in node.serving.roles else ():
+            await node.call(function, arguments)
+
+
+class Order:
+    """One call of a control. `missing`: why it is still waiting."""
+
+    def __init__(self, cluster: Controlled, timeout_s: float) -> None:
+        self.cluster = cluster
+        self._deadline_ms = cluster.clock.monotonic_ms() + 1000 * timeout_s
+        self.missing: NotYet | None = None
+
+    @property
+    def running(self) -> list[Node]:
+        return [node for node in self.cluster.nodes.values() if node.is_ready]
+
+    @property
+    def brokers(self) -> list[Node]:
+        """Those that are running. Raises ControlError if there is none."""
+        if not (brokers := [node for node in self.running if "broker" in node.serving.roles]):
+            raise ControlError(CONFLICT, "no broker of the cluster is running: start one")
+        return brokers
+
+    def node(self, node_id: int) -> Node:
+        """Raises ControlError."""
+        if node_id not in self.cluster.nodes:
+            known = ", ".join(map(str, self.cluster.nodes))
+            raise ControlError(NOT_FOUND, f"there is no node {node_id} under control; the nodes are {known}")
+        return self.cluster.nodes[node_id]
+
+    async def on(self, node: Node, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> R:
+        """The result of a function inside a node. It gets its arguments by position. Raises what it raises."""
+        result: R = await node.call(function, arguments)
+        return result
+
+    async def on_any(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> R:
+        """The same inside a running broker."""
+        result: R = await self.brokers[0].call(function, arguments)
+        return result
+
+    async def on_brokers(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> list[R]:
+        """The same inside all running brokers, at the same time."""
+        return list(await asyncio.gather(*(node.call(function, arguments) for node in self.brokers)))
+
+    async def repeat(self, key: Hashable, function: InNode[P, object], *arguments: P.args, **_: P.kwargs) -> None:
+        """The same, and again in each broker that starts later, until `key` is used for another function."""
+        self.cluster.repeated[key] = function, arguments
+        await asyncio.gather(*(node.call(function, arguments) for node in self.brokers))
+
+    def waits_for(self, reason: str) -> None:
+        """Name the reason for a timeout in the next step."""
+        self.missing = NotYet(reason)
+
+    async def until(self, attempt: Callable[[], Awaitable[R]]) -> R:
+        """The result of the first attempt that raises neither NotYet nor a passing KafkaError. Raises TimeoutError."""
+        clock, pause_ms = self.cluster.clock, _POLL_FIRST_MS
+        while True:
+            try:
+                result = await attempt()
+            except NotYet as missing:
+                self.missing = missing
+            except KafkaError as error:
+                if not (errors.info(error.code).retriable or error.code in _PASSING):
+                    raise
+                self.missing = NotYet(str(error), self.missing and self.missing.saw)
+            else:
+                self.missing = None
+                return result
+            if clock.monotonic_ms() >= self._deadline_ms:
+                raise TimeoutError
+            pause = Reply[None]()
+            clock.call_later(pause_ms, partial(pause.resolve, None))
+            await pause
+            pause_ms = min(2 * pause_ms, _POLL_MAX_MS)
+
+    async def settle(self) -> None:
+        """Wait until all running brokers have applied the metadata that any running node has."""
+
+        async def attempt() -> None:
+            offsets = await asyncio.gather(*(self.on(node, _metadata_offset) for node in self.running))
+            await self.on_brokers(_applied, max(offsets))
+
+        await self.until(attempt)
+
+    async def require_all_brokers(self) -> None:
+        """Raises ControlError if the cluster has brokers that were started elsewhere, such as in other containers."""
+        if others := sorted(set(await self.on_any(_live_brokers)) - self.cluster.nodes.keys()):
+            message = f"broker {others[0]} was started elsewhere, and this needs all: use klamm start --brokers"
+            raise ControlError(CONFLICT, message)
+
+
+def _metadata_offset(inside: Inside) -> Work[int]:
+    yield
+    return inside.broker.metadata.current_offset
+
+
+def _applied(inside: Inside, offset: int) -> Work[None]:
+    if inside.broker.metadata.current_offset < offset:
+        raise NotYet(f"broker {inside.broker.node_id} lacks the latest metadata")
+    yield inside.broker.replicas.applied()
+
+
+def _live_brokers(inside: Inside) -> Work[list[int]]:
+    yield
+    return [broker_id for broker_id, each in inside.broker.metadata.image.cluster.brokers.items() if not each.fenced]

@@ -1,0 +1,98 @@
+"""Which members of groups are connected to a broker, and whether they know that they have been expelled."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from klamm.kproto import apis
+
+if TYPE_CHECKING:
+    from klamm.control.inside import Inside
+    from klamm.kproto.request import RequestContext
+    from klamm.kproto.schema import Message
+    from klamm.runtime.steps import Work
+    from klamm.server.broker import Broker
+    from klamm.server.network.call import Call
+    from klamm.server.network.connection import Connection
+
+MemberKey = tuple[str, str]
+"""The ids of a group and its member."""
+
+_OF_MEMBERS: Final = frozenset(
+    {
+        apis.JOIN_GROUP, apis.SYNC_GROUP, apis.HEARTBEAT, apis.CONSUMER_GROUP_HEARTBEAT, apis.SHARE_GROUP_HEARTBEAT,
+        apis.STREAMS_GROUP_HEARTBEAT,
+    }
+)  # fmt: skip
+_USUAL_INTERVAL_MS: Final = 3000
+"""Between the heartbeats of a classic member, in all common clients."""
+_LATE_MS: Final = 1000
+_KEPT_MIN: Final = 1000
+
+
+class _Heard(NamedTuple):
+    """The last request of a member. `interval_ms`: the longest time after which it has sent the next one."""
+
+    connection: Connection
+    at_ms: float
+    interval_ms: float
+
+
+class Presence:
+    """An `Observer` of the requests of members."""
+
+    def __init__(self, broker: Broker) -> None:
+        self._clock = broker.clock
+        self._heard: dict[MemberKey, _Heard] = {}
+        self._kept_max = _KEPT_MIN
+        self._unaware: set[MemberKey] = set()
+
+    def is_connected(self, member: MemberKey) -> bool | None:
+        """Whether the connection of its last request is open. None: it has sent none to this run of the broker."""
+        heard = self._heard.get(member)
+        return None if heard is None else heard.connection.is_open and not heard.connection.has_eof
+
+    def expelling(self, member: MemberKey) -> None:
+        if member in self._heard:
+            self._unaware.add(member)
+
+    def unaware(self) -> list[MemberKey]:
+        """Expelled members that will learn of it with their next heartbeat. One that is overdue is left out."""
+        now_ms = self._clock.monotonic_ms()
+        self._unaware = {
+            member
+            for member in self._unaware
+            if self.is_connected(member)
+            and now_ms < self._heard[member].at_ms + self._heard[member].interval_ms + _LATE_MS
+        }
+        return sorted(self._unaware)
+
+    def wants(self, context: RequestContext) -> bool:
+        return context.api_key in _OF_MEMBERS
+
+    def began(self, call: Call) -> None:
+        """The member is not known before the request is decoded."""
+
+    def ended(self, call: Call, response: Message | None) -> None:
+        request: Any = call.request
+        if request is None or call.connection is None:
+            return
+        now_ms = self._clock.monotonic_ms()
+        member = request.group_id, getattr(response, "member_id", None) or request.member_id
+        interval_ms: float = getattr(response, "heartbeat_interval_ms", 0) or _USUAL_INTERVAL_MS
+        if call.context.api_key == apis.HEARTBEAT and (before := self._heard.get(member)) is not None:
+            interval_ms = max(before.interval_ms, now_ms - before.at_ms)
+        self._heard[member] = _Heard(call.connection, now_ms, interval_ms)
+        if getattr(response, "error_code", 0) or getattr(request, "member_epoch", None) == 0:
+            self._unaware.discard((request.group_id, request.member_id))
+        if len(self._heard) > self._kept_max:
+            recent_ms = now_ms - 100 * _USUAL_INTERVAL_MS
+            self._heard = {
+                key: each for key, each in self._heard.items() if each.connection.is_open and each.at_ms > recent_ms
+            }
+            self._kept_max = max(2 * len(self._heard), _KEPT_MIN)
+
+
+def watch_members(inside: Inside) -> Work[None]:
+    inside.broker.observe(inside.kept(Presence), True)
+    yield

@@ -1,0 +1,74 @@
+"""The control `records`, and the counting of committed records for waits."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from klamm.client.offsets import log_ranges
+from klamm.client.operation import Operation
+from klamm.client.reading import Consumed, Reader
+from klamm.client.routing import NoSuchPartition, partitions_of
+from klamm.control.errors import NOT_FOUND, ControlError
+from klamm.control.inside import Inside
+from klamm.control.order import Order
+from klamm.kproto.request import TopicPartition
+from klamm.runtime.steps import Work
+
+
+class Record(NamedTuple):
+    """A record of a topic. `timestamp` is in milliseconds; `headers` has pairs of name and value."""
+
+    topic: str
+    partition: int
+    offset: int
+    timestamp: int
+    key: bytes | None
+    value: bytes | None
+    headers: list[tuple[str, bytes | None]]
+
+
+async def records(order: Order, *, topic: str, partition: int | None = None) -> list[Record]:
+    return await order.until(lambda: order.on_any(_records, topic, partition))
+
+
+def _records(inside: Inside, topic: str, index: int | None) -> Work[list[Record]]:
+    try:
+        partitions = yield from inside.run(partitions_of([topic]))
+        if index is not None and (topic, index) not in partitions:
+            raise NoSuchPartition(topic, index)
+    except NoSuchPartition as error:
+        raise ControlError(NOT_FOUND, error.message) from None
+    reader = yield from inside.run(committed_reader({one: 0 for one in partitions if index in (None, one[1])}))
+    rows: dict[int, list[Record]] = {}
+    while not reader.is_done:
+        for consumed in (yield from inside.run(reader.read(1))):
+            rows.setdefault(consumed.partition[1], []).append(_record(consumed))
+        yield
+    return [row for _, of_partition in sorted(rows.items()) for row in of_partition]
+
+
+def _record(consumed: Consumed) -> Record:
+    offset, timestamp, key, value, headers, _ = consumed.record
+    copied = [(name, _copy(data)) for name, data in headers]
+    return Record(*consumed.partition, offset, timestamp, _copy(key), _copy(value), copied)
+
+
+def _copy(data: bytes | None) -> bytes | None:
+    return None if data is None else bytes(data)
+
+
+def committed_reader(positions: Mapping[TopicPartition, int]) -> Operation[Reader]:
+    """For the committed records that the partitions have now, from these offsets on."""
+    ranges = yield from log_ranges(positions, is_committed=True)
+    starts = {one: max(positions[one], start) for one, (start, _) in ranges.items()}
+    return Reader(starts, {one: end for one, (_, end) in ranges.items()}, is_committed=True)
+
+
+def count_records(reader: Reader, limit: int | None = None) -> Operation[int]:
+    """How many a reader returns. It stops soon after `limit`."""
+    count = 0
+    while not reader.is_done and (limit is None or count <= limit):
+        count += len((yield from reader.read(1)))
+        yield
+    return count

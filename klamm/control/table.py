@@ -1,0 +1,79 @@
+"""The controls by name, and what all calls have in common: checks of arguments, a timeout, and errors."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import importlib
+from collections.abc import Awaitable, Callable, Mapping
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from klamm.control.arguments import checked, duration_ms
+from klamm.control.errors import CONFLICT, NOT_FOUND, TIMED_OUT, ControlError
+from klamm.kproto.errors import KafkaError
+
+if TYPE_CHECKING:
+    from klamm.control.order import Controlled
+
+TIMEOUT_S: Final = 10.0
+_LAST_STEP_S: Final = 2.0
+"""A step that began in time may end so much later."""
+
+
+class Row(NamedTuple):
+    """`module` has a coroutine with the control's name: it takes an `Order`, and its arguments by keyword.
+
+    `is_exclusive`: it changes the whole cluster, so it waits for others that do.
+    """
+
+    module: str
+    summary: str
+    is_exclusive: bool = False
+
+
+CONTROLS: Final[Mapping[str, Row]] = {
+    "reset": Row("reset", "return to the state after the start", is_exclusive=True),
+    "create_topic": Row("topics", "create a topic, and wait until it accepts records"),
+    "wait": Row("waits", "wait for a stable group, a lag, a number of records, or the hits of a fault"),
+    "records": Row("records", "list the committed records of a topic"),
+    "events": Row("groups", "list what has happened in a group"),
+    "fault": Row("faults", "add a fault rule"),
+    "clear": Row("faults", "remove fault rules, and release what they hold"),
+    "expel": Row("groups", "end the sessions of a group's members"),
+    "rebalance": Row("groups", "rebalance a group"),
+    "compact": Row("compaction", "compact a topic now"),
+    "move": Row("leaders", "give a partition another leader, or a group another coordinator"),
+    "node": Row("nodes", "kill, stop, start or restart a node"),
+    "advance": Row("ageing", "make all state older", is_exclusive=True),
+    "snapshot": Row("snapshots", "remember the state of the cluster", is_exclusive=True),
+    "restore": Row("snapshots", "return to a snapshot", is_exclusive=True),
+}
+
+
+def function_of(name: str) -> Callable[..., Awaitable[Any]]:
+    """Raises ControlError."""
+    if name not in CONTROLS:
+        raise ControlError(NOT_FOUND, f"there is no control {name!r}; the controls are {', '.join(CONTROLS)}")
+    module = importlib.import_module(f"klamm.control.{CONTROLS[name].module}")
+    function: Callable[..., Awaitable[Any]] = getattr(module, name)
+    return function
+
+
+async def call(cluster: Controlled, name: str, arguments: Mapping[str, Any]) -> Any:
+    """Run a control. An argument that is None is left out. Raises ControlError."""
+    function = function_of(name)
+    given = {key: value for key, value in arguments.items() if value is not None}
+    timeout_s = duration_ms("timeout", given.pop("timeout", TIMEOUT_S)) / 1000
+    given = checked(name, function, given)
+    order = cluster.order(timeout_s)
+    try:
+        async with asyncio.timeout(timeout_s + _LAST_STEP_S):
+            async with cluster.exclusive if CONTROLS[name].is_exclusive else contextlib.nullcontext():
+                return await function(order, **given)
+    except TimeoutError:
+        missing = order.missing
+        reason = "the nodes did not respond" if missing is None else missing.reason
+        message = f"{name} timed out after {timeout_s:g} s: {reason}"
+        raise ControlError(TIMED_OUT, message, missing and missing.saw) from None
+    except KafkaError as error:
+        raise ControlError(CONFLICT, f"{name} failed: {error}") from None

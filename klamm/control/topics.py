@@ -1,0 +1,98 @@
+"""The control `create_topic`. Connected clients create a topic again as soon as it is gone, so it replaces theirs."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from klamm.client import configs, offsets, topics
+from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
+from klamm.control.inside import Inside
+from klamm.control.order import Order
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.runtime.steps import Work
+
+
+class NewTopic(NamedTuple):
+    """-1 is the broker's default."""
+
+    name: str
+    partitions: int = -1
+    replication_factor: int = -1
+    config: Mapping[str, str] = {}
+
+
+class Deleted:
+    """`names`: those of the topics that resets have deleted."""
+
+    def __init__(self) -> None:
+        self.names: set[str] = set()
+
+
+async def create_topic(
+    order: Order,
+    *,
+    topic: str,
+    partitions: int = 1,
+    replication_factor: int | None = None,
+    config: Mapping[str, str] | None = None,
+) -> dict[str, Any]:
+    try:
+        await create(order, NewTopic(topic, partitions, replication_factor or -1, config or {}))
+    except KafkaError as error:
+        if error.code == errors.TOPIC_ALREADY_EXISTS:
+            raise
+        raise ControlError(BAD_ARGUMENT, f"topic {topic} is refused: {error}") from None
+    await order.settle()
+    return {"topic": topic, "partitions": partitions}
+
+
+async def create(order: Order, new: NewTopic) -> None:
+    """Raises KafkaError: TOPIC_ALREADY_EXISTS unless a client has only had it created, empty, after a reset."""
+
+    async def attempt() -> None:
+        try:
+            await order.on_any(_create, new)
+        except KafkaError as error:
+            if error.code != errors.TOPIC_ALREADY_EXISTS or new.name not in order.cluster.kept(Deleted).names:
+                raise
+            await order.settle()
+            if not any(await order.on_brokers(_is_automatic, new.name)) or not await order.on_any(_replace, new):
+                raise
+
+    await order.until(attempt)
+    order.cluster.kept(Deleted).names.discard(new.name)
+
+
+def _create(inside: Inside, new: NewTopic, validate_only: bool = False) -> Work[tuple[int, int]]:
+    name, count, factor, config = new
+    creation = topics.create_topic(
+        name, partitions=count, replication_factor=factor, config=config.items(), validate_only=validate_only
+    )
+    return inside.run(creation)
+
+
+def _is_automatic(inside: Inside, name: str) -> Work[bool]:
+    yield
+    broker = inside.broker
+    if name not in broker.metadata.image.topics.by_name or name in broker.topics.creating:
+        raise NotYet(f"clients are creating the topic {name}")
+    return broker.metadata.image.topics.by_name[name].topic_id in broker.topics.automatic
+
+
+def _replace(inside: Inside, new: NewTopic) -> Work[bool]:
+    """Make the topic the wanted one, unless it has records. It keeps its id if possible, as clients know that."""
+    known = inside.broker.metadata.image.topics.by_name[new.name].partitions
+    ends = yield from inside.run(offsets.list_offsets([(new.name, index) for index in known], offsets.LATEST))
+    if any(end.offset for end in ends.values()):
+        return False
+    count, factor = yield from _create(inside, new._replace(name="klamm.validated-only"), validate_only=True)
+    if count < len(known) or factor != len(known[0].replicas):
+        yield from inside.run(topics.delete_topics([new.name], if_exists=True))
+        raise NotYet(f"clients keep creating the topic {new.name}")
+    if new.config:
+        yield from inside.run(configs.alter_configs(configs.TOPIC, new.name, list(new.config.items())))
+    if count > len(known):
+        yield from inside.run(topics.add_partitions(new.name, count))
+    return True

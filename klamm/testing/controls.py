@@ -1,0 +1,154 @@
+"""The controls of `klamm/control` as methods of `Cluster`, and as coroutines."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable
+from functools import partial, wraps
+from typing import TYPE_CHECKING, Any, ParamSpec, TypeAlias, TypeVar
+
+from klamm.testing.faults import Fault
+
+if TYPE_CHECKING:
+    from datetime import timedelta
+
+    from klamm.control.records import Record
+
+R = TypeVar("R")
+P = ParamSpec("P")
+Duration: TypeAlias = "float | str | timedelta"
+"""Seconds, or a text such as "8d"."""
+Result: TypeAlias = dict[str, Any]
+
+
+class Controls(ABC):
+    """Each returns when its effect holds on all running nodes, and raises ControlError. `timeout` is 10 s if None."""
+
+    @abstractmethod
+    def control(self, name: str, /, **arguments: Any) -> Any:
+        """Run a control by its name."""
+
+    @property
+    def aio(self) -> AsyncControls:
+        """The same controls for async tests, whose clients must run meanwhile: `await cluster.aio.wait(...)`."""
+        return AsyncControls(self)
+
+    def reset(self, *, timeout: Duration | None = 30) -> None:
+        """Return to the state after the start, for the next test. Clients can stay connected."""
+        self.control("reset", timeout=timeout)
+
+    def wait(
+        self,
+        *,
+        group: str | None = None,
+        members: int | None = None,
+        lag: int | None = None,
+        topic: str | None = None,
+        records: int | None = None,
+        fault: Fault | int | None = None,
+        hits: int | None = None,
+        timeout: Duration | None = None,
+    ) -> Result:
+        """Wait for a stable `group` with `members`, its `lag`, `records` in a `topic`, or `hits` of a `fault`."""
+        rule = fault.id if isinstance(fault, Fault) else fault
+        given = {"group": group, "members": members, "lag": lag, "topic": topic, "records": records, "hits": hits}
+        return self._result("wait", **given, fault=rule, timeout=timeout)
+
+    def records(self, topic: str, partition: int | None = None, *, timeout: Duration | None = None) -> list[Record]:
+        """The committed records, by partition and offset."""
+        return list(self.control("records", topic=topic, partition=partition, timeout=timeout))
+
+    def events(self, group: str | None = None, *, timeout: Duration | None = None) -> list[Result]:
+        """What has happened in a group, or in all, oldest first."""
+        return list(self.control("events", group=group, timeout=timeout))
+
+    def fault(self, do: str, times: int = 1, **match: Any) -> Fault:
+        """Add a fault rule. As a context manager it is removed at the end, and fails if it has never applied."""
+        return Fault(self, self.control("fault", do=do, times=times, **match)["id"])
+
+    def clear(self, id: Fault | int | None = None, *, timeout: Duration | None = None) -> Result:
+        """Remove a fault rule, or all, and release what they hold."""
+        return self._result("clear", id=id.id if isinstance(id, Fault) else id, timeout=timeout)
+
+    def expel(self, group: str, client_id: str = "*", *, timeout: Duration | None = None) -> Result:
+        """End the sessions of the members whose client id matches a pattern."""
+        return self._result("expel", group=group, client_id=client_id, timeout=timeout)
+
+    def rebalance(self, group: str, *, timeout: Duration | None = None) -> Result:
+        """Rebalance a group, and wait until it is stable again."""
+        return self._result("rebalance", group=group, timeout=timeout)
+
+    def compact(self, topic: str, *, timeout: Duration | None = None) -> Result:
+        """Compact all records that a topic has now."""
+        return self._result("compact", topic=topic, timeout=timeout)
+
+    def move(
+        self,
+        topic: str | None = None,
+        partition: int | None = None,
+        *,
+        group: str | None = None,
+        transactional_id: str | None = None,
+        to: int | None = None,
+        timeout: Duration | None = None,
+    ) -> Result:
+        """Make the broker `to`, or any other, the leader of a partition or the coordinator of a group or producer."""
+        moved = {"topic": topic, "partition": partition, "group": group, "transactional_id": transactional_id}
+        return self._result("move", **moved, to=to, timeout=timeout)
+
+    def advance(self, by: Duration, *, timeout: Duration | None = None) -> Result:
+        """Make all that exists now older. Members that are alive stay in their groups."""
+        return self._result("advance", by=by, timeout=timeout)
+
+    def snapshot(self, *, timeout: Duration | None = None) -> Result:
+        """Remember the state of the cluster for `restore`."""
+        return self._result("snapshot", timeout=timeout)
+
+    def restore(self, id: Result | int, *, timeout: Duration | None = None) -> Result:
+        """Return to a snapshot, given as the result of `snapshot` or its id."""
+        return self._result("restore", id=id["id"] if isinstance(id, dict) else id, timeout=timeout)
+
+    def _result(self, name: str, **arguments: Any) -> Result:
+        return dict(self.control(name, **arguments))
+
+
+class AsyncControls:
+    """Each control of a cluster as a coroutine, with the same arguments."""
+
+    def __init__(self, controls: Controls) -> None:
+        self.reset, self.wait = _awaitable(controls.reset), _awaitable(controls.wait)
+        self.records, self.events = _awaitable(controls.records), _awaitable(controls.events)
+        self.fault, self.clear = _awaitable(controls.fault), _awaitable(controls.clear)
+        self.expel, self.rebalance = _awaitable(controls.expel), _awaitable(controls.rebalance)
+        self.compact, self.move = _awaitable(controls.compact), _awaitable(controls.move)
+        self.advance, self.control = _awaitable(controls.advance), _awaitable(controls.control)
+        self.snapshot, self.restore = _awaitable(controls.snapshot), _awaitable(controls.restore)
+
+
+def _awaitable(function: Callable[P, R]) -> Callable[P, Awaitable[R]]:
+    @wraps(function)
+    async def call(*arguments: P.args, **named: P.kwargs) -> R:
+        return await in_background(partial(function, *arguments, **named))
+
+    return call
+
+
+async def in_background(function: Callable[[], R]) -> R:
+    """Call a function on a thread with asyncio and trio, and directly with any other event loop."""
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        pass
+    else:
+        return await asyncio.to_thread(function)
+    if (trio := sys.modules.get("trio")) is not None:
+        try:
+            trio.lowlevel.current_task()
+        except RuntimeError:
+            pass
+        else:
+            result: R = await trio.to_thread.run_sync(function)
+            return result
+    return function()
