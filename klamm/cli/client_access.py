@@ -59,7 +59,7 @@ def _login(settings: Mapping[str, str]) -> Login:
     from klamm.server.config.values import ConfigError
 
     mechanism = settings.get(_MECHANISM, "GSSAPI")
-    options = _login_options(settings, mechanism)
+    options = login_options(settings, mechanism)
     if mechanism == "OAUTHBEARER":
         from klamm.server.security.sasl.token_login import TokenLogin
 
@@ -71,7 +71,7 @@ def _login(settings: Mapping[str, str]) -> Login:
         raise ConfigError(_MECHANISM, mechanism, "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER") from None
 
 
-def _login_options(settings: Mapping[str, str], mechanism: str) -> Mapping[str, str]:
+def login_options(settings: Mapping[str, str], mechanism: str) -> Mapping[str, str]:
     """Those of the setting, or else of the section for clients in the JAAS file that KAFKA_OPTS names."""
     from klamm.server.config.environment import settings_from
     from klamm.server.config.system_properties import system_properties

@@ -27,6 +27,7 @@ COMMANDS: Final = {
     "users": ("commands.users", "list, create and delete the users of SCRAM"),
     "quotas": ("commands.quotas", "list, set and delete quotas"),
     "cluster": ("cluster", "show the state of a running cluster, or restart its nodes"),
+    "control": ("control", "in tests: reset, wait, inject faults, or make time pass"),
     "log": ("log", "show, check and repair the files of a data directory"),
     "compat": ("compat", "compare a server with real Kafka, and print a score card"),
     "proxy": ("proxy", "show, record and replay Kafka traffic, and inject faults"),

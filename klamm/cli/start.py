@@ -15,7 +15,7 @@ from klamm.launch.logs import configure
 from klamm.launch.node import NodeInProcess
 from klamm.launch.plan import plan_cluster
 from klamm.launch.runner import Runner, run_main, serve
-from klamm.launch.spec import DEFAULT_DATA_DIR, DEFAULT_SECURE_DIR, SERVICE_PORTS, SHARED, ClusterSpec
+from klamm.launch.spec import CONTROL_PORT, DEFAULT_DATA_DIR, DEFAULT_SECURE_DIR, SERVICE_PORTS, SHARED, ClusterSpec
 from klamm.server.config.broker_config import parse_overrides
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.environment import log_level_from
@@ -35,6 +35,7 @@ examples:
   klamm start                                   127.0.0.1:9092, data in ./klamm-data
   klamm start --memory --port 0 --ready-file -  a free port, printed as JSON; data in memory
   klamm start --registry                        with a Schema Registry on http://127.0.0.1:8081
+  klamm start --topic orders:6 --control        with a topic, and a port for 'klamm control'
   klamm start --brokers 3                       a cluster on 127.0.0.1:9092 to 9094, data in ./klamm-data/node-1, ...
   klamm start --brokers 3 --controllers 3       the same, with dedicated controllers
   klamm start --spec klamm.json                 options from a file, such as {"brokers": 3, "registry": true}
@@ -113,13 +114,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="DIR",
         help=f"the directory for the certificates of --secure (default: ./{DEFAULT_SECURE_DIR})",
     )
-    parser.add_argument(
-        "--fault",
-        dest="faults",
-        metavar="RULE",
-        action="append",
-        help="for tests: inject a fault, as in api=Produce,nth=2,do=error,error=NOT_ENOUGH_REPLICAS; can be repeated",
-    )
+    _add_test_arguments(parser)
     services = parser.add_argument_group(
         "HTTP services",
         "each with an optional port (0: a free port); with --brokers: one for each broker, on consecutive ports",
@@ -131,6 +126,33 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--console-remote", action="store_true", default=None, help="serve the console to other machines, too"
     )
     _add_process_arguments(parser)
+
+
+def _add_test_arguments(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group("for tests")
+    group.add_argument(
+        "--topic",
+        dest="topics",
+        metavar="NAME[:N]",
+        action="append",
+        help="a topic with N partitions that exists from the start; can be repeated\n"
+        "also NAME:N:REPLICAS:CLEANUP_POLICY, as in KAFKA_CREATE_TOPICS",
+    )
+    group.add_argument("--seed", metavar="FILE", help="topics, schemas and records for the start, in TOML or JSON")
+    group.add_argument(
+        "--control",
+        nargs="?",
+        const=True,
+        metavar="[HOST:]PORT",
+        help=f"serve the controls for 'klamm control' over HTTP (default: {DEFAULT_HOST}:{CONTROL_PORT})",
+    )
+    group.add_argument(
+        "--fault",
+        dest="faults",
+        metavar="RULE",
+        action="append",
+        help="inject a fault, as in api=Produce,nth=2,do=error,error=NOT_ENOUGH_REPLICAS; can be repeated",
+    )
 
 
 def _add_process_arguments(parser: argparse.ArgumentParser) -> None:

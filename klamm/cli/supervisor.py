@@ -126,6 +126,12 @@ class Supervisor:
             if self._stopping.is_set():
                 self._report_failure(failure)
                 break
+            if self.runner.controlled is not None and node.plan.node_id in self.runner.controlled.down:
+                self._notify()
+                if not await self.runner.is_back(node, self._stopping):
+                    break
+                self._notify()
+                continue
             is_back = self._restarting.pop(node, None)
             is_short = time.monotonic() - started < SHORT_RUN_S and is_back is None
             short_runs = short_runs + 1 if is_short else 0
@@ -135,7 +141,7 @@ class Supervisor:
                 break
             started = time.monotonic()
             with contextlib.suppress(NodeEnded):
-                await node.start()
+                await self.runner.start_node(node)
                 self._log(f"{node.name} is ready again")
                 self._notify()
             if is_back is not None and not is_back.cancelled():

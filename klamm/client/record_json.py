@@ -13,15 +13,21 @@ from klamm.client.producing import NewRecord
 
 if TYPE_CHECKING:
     from klamm.client.reading import Consumed
+    from klamm.kproto.records import Headers
 
 _FIELDS: Final = ("topic", "partition", "offset", "timestamp", "key", "value", "headers")
 
 
 def to_json(consumed: Consumed) -> str:
-    (topic, partition), record, _ = consumed
-    headers = [{"name": name, "value": _shown(value)} for name, value in record.headers]
-    values = topic, partition, record.offset, record.timestamp, _shown(record.key), _shown(record.value), headers
-    return _compact(dict(zip(_FIELDS, values, strict=True)))
+    (topic, partition), (offset, timestamp, key, value, headers, _), _ = consumed
+    return _compact(as_json(topic, partition, offset, timestamp, key, value, headers))
+
+
+def as_json(
+    topic: str, partition: int, offset: int, timestamp: int, key: bytes | None, value: bytes | None, headers: Headers
+) -> dict[str, Any]:
+    shown = [{"name": name, "value": _shown(data)} for name, data in headers]
+    return dict(zip(_FIELDS, (topic, partition, offset, timestamp, _shown(key), _shown(value), shown), strict=True))
 
 
 def from_json(line: bytes) -> NewRecord:
@@ -33,6 +39,11 @@ def from_json(line: bytes) -> NewRecord:
         row = json.loads(line.decode())
     except (ValueError, RecursionError) as error:
         raise ValueError(f"invalid JSON: {getattr(error, 'msg', error)}") from None
+    return from_object(row)
+
+
+def from_object(row: Any) -> NewRecord:
+    """The same for a parsed line."""
     if not isinstance(row, dict) or "value" not in row or row.keys() - _FIELDS:
         raise ValueError(f'expected an object with "value", and no other fields than {", ".join(_FIELDS)}')
     headers = row.get("headers") or []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypeAlias, TypeVar
@@ -99,8 +100,9 @@ class Controlled:
         await node.start()
         if (back := self.down.pop(node.serving.node_id, None)) is not None:
             back.set_result(None)
-        for function, arguments in list(self.repeated.values()) if "broker" in node.serving.roles else ():
-            await node.call(function, arguments)
+        with contextlib.suppress(KafkaError):  # it has ended again
+            for function, arguments in list(self.repeated.values()) if "broker" in node.serving.roles else ():
+                await node.call(function, arguments)
 
 
 class Order:

@@ -25,7 +25,7 @@ class Record(NamedTuple):
     timestamp: int
     key: bytes | None
     value: bytes | None
-    headers: list[tuple[str, bytes | None]]
+    headers: tuple[tuple[str, bytes | None], ...]
 
 
 async def records(order: Order, *, topic: str, partition: int | None = None) -> list[Record]:
@@ -50,7 +50,7 @@ def _records(inside: Inside, topic: str, index: int | None) -> Work[list[Record]
 
 def _record(consumed: Consumed) -> Record:
     offset, timestamp, key, value, headers, _ = consumed.record
-    copied = [(name, _copy(data)) for name, data in headers]
+    copied = tuple((name, _copy(data)) for name, data in headers)
     return Record(*consumed.partition, offset, timestamp, _copy(key), _copy(value), copied)
 
 

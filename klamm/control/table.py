@@ -8,7 +8,7 @@ import importlib
 from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from klamm.control.arguments import checked, duration_ms
+from klamm.control.arguments import checked, duration_ms, parameters_of
 from klamm.control.errors import CONFLICT, NOT_FOUND, TIMED_OUT, ControlError
 from klamm.kproto.errors import KafkaError
 
@@ -23,30 +23,32 @@ _LAST_STEP_S: Final = 2.0
 class Row(NamedTuple):
     """`module` has a coroutine with the control's name: it takes an `Order`, and its arguments by keyword.
 
-    `is_exclusive`: it changes the whole cluster, so it waits for others that do.
+    `first`: the argument that needs no name on a command line. `is_exclusive`: it changes the whole cluster, so
+    it waits for others that do.
     """
 
     module: str
     summary: str
+    first: str = ""
     is_exclusive: bool = False
 
 
 CONTROLS: Final[Mapping[str, Row]] = {
     "reset": Row("reset", "return to the state after the start", is_exclusive=True),
-    "create_topic": Row("topics", "create a topic, and wait until it accepts records"),
+    "create_topic": Row("topics", "create a topic, and wait until it accepts records", "topic"),
     "wait": Row("waits", "wait for a stable group, a lag, a number of records, or the hits of a fault"),
-    "records": Row("records", "list the committed records of a topic"),
-    "events": Row("groups", "list what has happened in a group"),
-    "fault": Row("faults", "add a fault rule"),
-    "clear": Row("faults", "remove fault rules, and release what they hold"),
-    "expel": Row("groups", "end the sessions of a group's members"),
-    "rebalance": Row("groups", "rebalance a group"),
-    "compact": Row("compaction", "compact a topic now"),
-    "move": Row("leaders", "give a partition another leader, or a group another coordinator"),
-    "node": Row("nodes", "kill, stop, start or restart a node"),
-    "advance": Row("ageing", "make all state older", is_exclusive=True),
+    "records": Row("records", "list the committed records of a topic", "topic"),
+    "events": Row("groups", "list what has happened in a group", "group"),
+    "fault": Row("faults", "add a fault rule", "do"),
+    "clear": Row("faults", "remove fault rules, and release what they hold", "id"),
+    "expel": Row("groups", "end the sessions of a group's members", "group"),
+    "rebalance": Row("groups", "rebalance a group", "group"),
+    "compact": Row("compaction", "compact a topic now", "topic"),
+    "move": Row("leaders", "give a partition another leader, or a group another coordinator", "topic"),
+    "node": Row("nodes", "kill, stop, start or restart a node", "do"),
+    "advance": Row("ageing", "make all state older", "by", is_exclusive=True),
     "snapshot": Row("snapshots", "remember the state of the cluster", is_exclusive=True),
-    "restore": Row("snapshots", "return to a snapshot", is_exclusive=True),
+    "restore": Row("snapshots", "return to a snapshot", "id", is_exclusive=True),
 }
 
 
@@ -57,6 +59,11 @@ def function_of(name: str) -> Callable[..., Awaitable[Any]]:
     module = importlib.import_module(f"klamm.control.{CONTROLS[name].module}")
     function: Callable[..., Awaitable[Any]] = getattr(module, name)
     return function
+
+
+def describe(name: str) -> dict[str, Any]:
+    names = [each.name for each in parameters_of(function_of(name))]
+    return {"summary": CONTROLS[name].summary, "arguments": [*names, "timeout"]}
 
 
 async def call(cluster: Controlled, name: str, arguments: Mapping[str, Any]) -> Any:

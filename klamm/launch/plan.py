@@ -23,12 +23,13 @@ from klamm.metadata.storage_format import StorageError
 from klamm.runtime.entropy import SystemEntropy
 from klamm.server.config.addresses import Address
 from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.config.environment import cluster_id_from, settings_from, with_file_contents
+from klamm.server.config.environment import CREATE_TOPICS, cluster_id_from, settings_from, with_file_contents
 from klamm.server.config.profiles import DEFAULT_HOST, DEFAULT_PORT
 from klamm.server.config.properties import Property
 from klamm.server.config.values import ConfigError, Paths
 
 if TYPE_CHECKING:
+    from klamm.control.seeding import Seed
     from klamm.launch.directories import ClusterDirectory
     from klamm.launch.ports import Ports
     from klamm.presets.preset import Preset
@@ -106,6 +107,7 @@ class ClusterPlan(NamedTuple):
     nodes: Sequence[NodePlan]
     preset: Preset | None = None
     open_directory: Callable[[], AbstractContextManager[None]] = nullcontext
+    seed: Seed | None = None
 
 
 def plan_cluster(
@@ -130,15 +132,20 @@ def plan_cluster(
         console_remote=spec.console_remote,
         faults=spec.faults,
     )
+    seed = None
+    if spec.topics or spec.seed is not None or environ.get(CREATE_TOPICS, "").strip():
+        from klamm.launch.declared import declared
+
+        seed = declared(spec, environ)
     if spec.brokers is None:
-        return _plan_single(spec, common, held)
+        return _plan_single(spec, common, held)._replace(seed=seed)
     if held is not None:
-        return _plan_several(spec, common, held, placed)
+        return _plan_several(spec, common, held, placed)._replace(seed=seed)
     from klamm.launch.ports import Ports
 
     ports = Ports()
     try:
-        return _plan_several(spec, common, ports, placed)
+        return _plan_several(spec, common, ports, placed)._replace(seed=seed)
     finally:
         ports.release()
 

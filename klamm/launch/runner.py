@@ -74,13 +74,14 @@ class Runner:
 
     def __init__(self, plan: ClusterPlan, nodes: Iterable[NodeRunner], *, has_controls: bool = False) -> None:
         """`has_controls`: the caller uses them, also if the spec has no port for them."""
-        self._has_controls = has_controls
+        self._has_controls = has_controls or plan.spec.control is not False
+        self.control_url = ""
         self.controlled: Controlled | None = None
         """After the start, if the cluster has controls."""
         self.plan, self.nodes = plan, list(nodes)
         self.preset = plan.preset
         """What clients need; after the start with the address of the issuer of tokens."""
-        self._resources = contextlib.AsyncExitStack()
+        self._resources, self._port = contextlib.AsyncExitStack(), contextlib.AsyncExitStack()
 
     async def start(self) -> None:
         """Return when all nodes serve. Raises one of START_ERRORS."""
@@ -107,15 +108,29 @@ class Runner:
             for start in starts:
                 start.cancel()
             await asyncio.gather(*starts, return_exceptions=True)
-        if self._has_controls:
-            from klamm.control.order import Controlled
-            from klamm.runtime.clock import SystemClock
+        if self._has_controls or self.plan.seed is not None:
+            from klamm.launch.controlling import open_port, take_control
 
-            self.controlled = Controlled(self.nodes, SystemClock(asyncio.get_running_loop()))
-            await self.controlled.begin()
+            self.controlled = await take_control(self.plan, self.nodes, has_controls=self._has_controls)
+            if self.plan.spec.control is not False:
+                self.control_url = await open_port(self.plan, self.nodes, self.controlled, self._port)
+
+    async def start_node(self, node: NodeRunner) -> None:
+        """Start a node again, with what controls have set."""
+        await (node.start() if self.controlled is None else self.controlled.start_node(node))
+
+    async def is_back(self, node: NodeRunner, stopping: asyncio.Event) -> bool:
+        """Whether a node serves again after its end. If a control has ended it, this waits for one that starts it."""
+        back = None if self.controlled is None else self.controlled.down.get(node.serving.node_id)
+        if back is not None:
+            stopped = asyncio.ensure_future(stopping.wait())
+            await _first_of(back, stopped)
+            stopped.cancel()
+        return back is not None and not stopping.is_set()
 
     async def stop(self) -> None:
         """Stop all nodes cleanly: brokers before separate controllers, which move their partitions."""
+        await self._port.aclose()
         async with self._resources:
             brokers = [node for node in self.nodes if "broker" in node.plan.roles]
             # Brokers that are the controllers, too, hand over while all of them are running: when the first ones have
@@ -129,6 +144,7 @@ class Runner:
             await asyncio.gather(*(node.stop() for node in self.nodes))
 
     async def kill(self) -> None:
+        await self._port.aclose()
         async with self._resources:
             await asyncio.gather(*(node.kill() for node in self.nodes))
 
@@ -149,6 +165,7 @@ class Runner:
             "cluster_id": brokers[0].cluster_id,
             "nodes": rows,
             **{name: ",".join(broker.urls[name] for broker in brokers) for name in brokers[0].urls},
+            **({"control": self.control_url} if self.control_url else {}),
         }
 
     async def start_unless(self, stopping: asyncio.Event) -> bool:
@@ -177,7 +194,11 @@ async def serve(runner: Runner, stopping: asyncio.Event, on_ready: Callable[[], 
         gc.collect()
         gc.freeze()
         on_ready()
-        await _first_of(asyncio.ensure_future(stopping.wait()), node.ended)
+        stopped = asyncio.ensure_future(stopping.wait())
+        while True:
+            await _first_of(stopped, node.ended)
+            if not await runner.is_back(node, stopping):
+                break
     finally:
         await runner.stop()
     if failure := node.ended.result():

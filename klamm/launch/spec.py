@@ -6,8 +6,8 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from klamm.server.config.addresses import PORT_MAX
-from klamm.server.config.profiles import PROFILES, TEST
+from klamm.server.config.addresses import PORT_MAX, Address, parse_address
+from klamm.server.config.profiles import DEFAULT_HOST, PROFILES, TEST
 from klamm.server.config.values import ConfigError
 
 DEFAULT_DATA_DIR: Final = "klamm-data"
@@ -16,6 +16,7 @@ SHARED: Final = "http"
 """The name of the port that has all services without a port of their own."""
 SERVICE_PORTS: Final = {"registry": 8081, "rest": 8082, "metrics": 9404, "console": 9021, SHARED: 8080}
 """The HTTP services with their default ports."""
+CONTROL_PORT: Final = 9080
 
 
 class ClusterSpec(NamedTuple):
@@ -50,6 +51,12 @@ class ClusterSpec(NamedTuple):
     """With `release_version`: the feature levels of a new cluster."""
     faults: Sequence[str] = ()
     """Fault rules as for `klamm proxy --fault`. Each broker applies them to its clients, and counts for itself."""
+    control: int | str | bool = False
+    """The port of the controls, as for the services, or "host:port"."""
+    topics: Sequence[str] = ()
+    """Those that exist from the start, such as "orders:6"."""
+    seed: str | None = None
+    """A file with topics, schemas and records for the start."""
 
     @classmethod
     def from_json(cls, text: str | bytes) -> ClusterSpec:
@@ -67,6 +74,17 @@ class ClusterSpec(NamedTuple):
     def services(self) -> dict[str, int | bool]:
         """The HTTP services that are switched on, with their ports."""
         return {name: port for name in SERVICE_PORTS if (port := getattr(self, name)) is not False}
+
+    @property
+    def control_address(self) -> Address | None:
+        """None without a control port. Raises ConfigError."""
+        if self.control is False:
+            return None
+        text = str(CONTROL_PORT if self.control is True else self.control)
+        address = parse_address(text if ":" in text else f"{DEFAULT_HOST}:{text}")
+        if address is None or not address.host or not 0 <= address.port <= PORT_MAX:
+            raise ConfigError("--control", text, f"a port from 0 to {PORT_MAX}, or HOST:PORT such as 0.0.0.0:9080")
+        return address
 
     def check(self) -> None:
         """Raises ValueError if an option is invalid or contradicts another. Settings are checked with the plan."""
@@ -92,6 +110,12 @@ class ClusterSpec(NamedTuple):
 
             parse_kinds(self.secure)
         self.feature_levels()
+        _ = self.control_address
+        if self.topics:
+            from klamm.launch.declared import parse_topic
+
+            for text in self.topics:
+                parse_topic(text)
         if self.faults:
             from klamm.faults.rules import broker_rules
 
@@ -136,7 +160,8 @@ _TYPES: Final[Mapping[str, tuple[str, tuple[type, ...]]]] = {
     **dict.fromkeys(SERVICE_PORTS, ("true, false or a port", (bool, int))),
     "settings": ("a mapping of names to strings, numbers or booleans", (str, int, float, bool)),
     "features": ("a mapping of names to integers", (int,)),
-    "faults": ("a list of strings", (str,)),
+    **dict.fromkeys(("faults", "topics"), ("a list of strings", (str,))),
+    "control": ('true, false, a port or "host:port"', (bool, int, str)),
 }
 """The fields that are not strings: what they expect, and their types; for a mapping or list, those of its values."""
 

@@ -70,7 +70,7 @@ class Background:
         if self._error is not None:
             self._thread.join()
             raise _not_started("the cluster", self._error) from self._error
-        self.preset = self._runner.preset
+        self.preset, self.control_url = self._runner.preset, self._runner.control_url
 
     def _await_start(self) -> bool:
         return self._is_settled.wait(TIMEOUT_S)
@@ -86,7 +86,7 @@ class Background:
     def start_node(self, node_id: int) -> None:
         """Raises ClusterError."""
         try:
-            self._call(asyncio.wait_for(self._controlled.start_node(self._node(node_id)), TIMEOUT_S))
+            self._call(asyncio.wait_for(self._runner.start_node(self._node(node_id)), TIMEOUT_S))
         except Exception as error:
             self.kill_node(node_id)
             raise _not_started(f"node {node_id}", error) from error

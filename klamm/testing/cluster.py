@@ -124,7 +124,8 @@ class Cluster(Controls):
     in one child. `data_dir`: a directory for the data; by default it is in memory, and with `process=True` in a
     temporary directory. `port`: the first broker's. `secure`: what clients need, such as "tls,scram"; see
     `client_config`. `registry`, `rest`, `metrics`, `console`, `http`: True for a service on a free port, or its port.
-    `faults`: rules such as "api=Produce,nth=2,do=error,error=NOT_ENOUGH_REPLICAS".
+    `faults`: rules such as "api=Produce,nth=2,do=error,error=NOT_ENOUGH_REPLICAS". `control`: the same for a port
+    with the controls, for other processes. `topics`, `seed`: what exists from the start, as in ["orders:6"].
 
     Raises ValueError for invalid arguments, and ClusterError if a node does not start.
     """
@@ -148,6 +149,9 @@ class Cluster(Controls):
         release_version: str | None = None,
         features: Mapping[str, int] | None = None,
         faults: Sequence[str] = (),
+        control: int | str | bool = False,
+        topics: Sequence[str] | Mapping[str, int] = (),
+        seed: str | os.PathLike[str] | None = None,
     ) -> None:
         fake_files.prepare()
         services = {"registry": registry, "rest": rest, "metrics": metrics, "console": console, "http": http}
@@ -164,6 +168,9 @@ class Cluster(Controls):
             release_version=release_version,
             features=features or {},
             faults=faults,
+            control=0 if control is True else control,
+            topics=[f"{name}:{count}" for name, count in topics.items()] if isinstance(topics, Mapping) else topics,
+            seed=None if seed is None else os.fspath(seed),
             **ports,
         )
         try:
@@ -230,6 +237,12 @@ class Cluster(Controls):
     @property
     def console_url(self) -> str:
         return self._url("console")
+
+    @property
+    def control_url(self) -> str:
+        if not (url := self._running().control_url):
+            raise ClusterError("the control port is off: use Cluster(control=True)")
+        return url
 
     def _url(self, service: str) -> str:
         urls = min(self._brokers, key=lambda node: not node.is_running).urls

@@ -50,7 +50,8 @@ class Host:
         self._writing, self._reading = threading.Lock(), threading.Lock()
         try:
             # Not the class: pickle refuses it if pyfakefs has unloaded its module.
-            self.preset: Preset | None = self._call("start", tuple(spec), as_processes)
+            started: tuple[Preset | None, str] = self._call("start", tuple(spec), as_processes)
+            self.preset, self.control_url = started
             self._nodes: dict[int, NodeStatus] = self._call("nodes")
         except BaseException:
             self._close()
@@ -151,7 +152,7 @@ def main() -> None:
         try:
             if method == "start":
                 started.append(Background(ClusterSpec(*arguments[0]), as_processes=arguments[1]))
-                result = started[0].preset
+                result = started[0].preset, started[0].control_url
             else:
                 result = getattr(started[0], method)(*arguments)
         except Exception as error:

@@ -18,10 +18,13 @@ from klamm.server.config.values import ConfigError
 
 PREFIX: Final = "KAFKA_"
 BITNAMI_PREFIX: Final = "KAFKA_CFG_"
+CREATE_TOPICS: Final = "KAFKA_CREATE_TOPICS"
 
 # Variables of the start scripts of the images and of Kafka, not settings of the broker.
 IMAGE_ONLY: Final = frozenset(
     {
+        CREATE_TOPICS,
+        f"{CREATE_TOPICS}_SEPARATOR",
         "KAFKA_VERSION",
         "KAFKA_HEAP_OPTS",
         "KAFKA_LOG4J_OPTS",

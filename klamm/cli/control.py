@@ -1,0 +1,143 @@
+"""`klamm control`: runs a control of a cluster that was started with `--control`."""
+
+from __future__ import annotations
+
+import argparse
+import http.client
+import json
+import os
+from base64 import b64encode
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+from urllib.parse import quote, urlsplit
+
+from klamm.cli.client_access import access_from, login_options, read_settings
+from klamm.cli.connecting import CONFIG_VARIABLE, report
+from klamm.control.arguments import duration_ms
+from klamm.control.errors import BAD_ARGUMENT, ControlError
+from klamm.control.table import CONTROLS, TIMEOUT_S
+from klamm.launch.spec import CONTROL_PORT
+
+URL_VARIABLE: Final = "KLAMM_CONTROL"
+_DEFAULT_URL: Final = f"http://127.0.0.1:{CONTROL_PORT}"
+_RESPONSE_S: Final = 35.0
+"""How long after its timeout the response of a control may come."""
+_EPILOG: Final = """\
+controls:
+{controls}
+
+The result is printed as JSON. Exit status: 0 done, 1 failed or timed out, 2 invalid arguments or no control port.
+
+examples:
+  klamm control reset
+  klamm control wait group=billing lag=0 timeout=30
+  klamm control fault lose_response api=Produce topic=orders
+  klamm control advance 8d"""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.epilog = _EPILOG.format(controls="\n".join(f"  {name:13} {row.summary}" for name, row in CONTROLS.items()))
+    parser.add_argument(
+        "--url",
+        default=os.environ.get(URL_VARIABLE) or _DEFAULT_URL,
+        help=f"the control port (default: ${URL_VARIABLE}, or {_DEFAULT_URL})",
+    )
+    parser.add_argument(
+        "--command-config",
+        metavar="FILE",
+        default=os.environ.get(CONFIG_VARIABLE) or None,
+        help=f"a properties file of a Kafka client, for TLS and the password (default: ${CONFIG_VARIABLE})",
+    )
+    parser.add_argument("name", metavar="CONTROL", choices=CONTROLS, help="one of those below")
+    parser.add_argument(
+        "arguments",
+        nargs=argparse.REMAINDER,
+        metavar="NAME=VALUE",
+        help="its arguments, also as --NAME VALUE; the first one needs no name",
+    )
+
+
+def run(args: argparse.Namespace) -> int:
+    if {"-h", "--help"} & set(args.arguments):
+        from klamm.control.table import describe
+
+        described = describe(args.name)
+        print(f"klamm control {args.name}: {described['summary']}\narguments: {', '.join(described['arguments'])}")
+        return 0
+    try:
+        arguments = parse_arguments(args.name, args.arguments)
+        url, config = arguments.pop("url", args.url), arguments.pop("command_config", args.command_config)
+        status, result = _post(url, read_settings(config), args.name, arguments)
+    except (OSError, ValueError, ControlError) as error:
+        return report(error, 2)
+    if status == 200:
+        print(json.dumps(result))
+        return 0
+    if result.get("saw") is not None:
+        print(json.dumps(result["saw"]))
+    return report(result["error"], 2 if status == BAD_ARGUMENT else 1)
+
+
+def parse_arguments(name: str, words: Sequence[str]) -> dict[str, Any]:
+    """Raises ValueError."""
+    arguments: dict[str, Any] = {}
+    rest = list(words)
+    while rest:
+        word = rest.pop(0)
+        key, equals, value = word.removeprefix("--").partition("=")
+        if word.startswith("--") and not equals:
+            if not rest:
+                raise ValueError(f"{word} needs a value")
+            value = rest.pop(0)
+        elif not equals:
+            key, value = CONTROLS[name].first, word
+            if not key or key in arguments:
+                raise ValueError(f"{word!r} must have the form NAME=VALUE")
+        key = key.replace("-", "_")
+        if key == "config":
+            arguments.setdefault(key, {}).update([value.partition("=")[::2]])
+        else:
+            arguments[key] = value
+    return arguments
+
+
+def _post(url: str, settings: Mapping[str, str], name: str, arguments: Mapping[str, Any]) -> tuple[int, Any]:
+    """The status and the body of the response. Raises ValueError, OSError, ControlError."""
+    tls, headers = access_from(settings).tls, {"Content-Type": "application/json"}
+    parts = urlsplit(url if "://" in url else f"http://{url}")
+    if parts.scheme not in ("http", "https") or not parts.hostname:
+        raise ValueError(f"--url must be such as {_DEFAULT_URL}, not {url!r}")
+    if settings.get("security.protocol", "").upper().startswith("SASL_"):
+        headers["Authorization"] = _authorization(settings)
+    timeout_s = duration_ms("timeout", arguments.get("timeout", TIMEOUT_S)) / 1000 + _RESPONSE_S
+    connection = http.client.HTTPConnection(parts.hostname, parts.port, timeout=timeout_s)
+    if parts.scheme == "https" or tls is not None:
+        connection = http.client.HTTPSConnection(parts.hostname, parts.port, timeout=timeout_s, context=tls)
+    try:
+        connection.request("POST", f"/control/{quote(name)}", json.dumps(arguments), headers)
+        response = connection.getresponse()
+        body = response.read()
+    except (OSError, http.client.HTTPException) as error:
+        raise OSError(f"no control port responds at {url}: {error}; start klamm with --control") from None
+    finally:
+        connection.close()
+    try:
+        result = json.loads(body)
+        if response.status == 200 or isinstance(result["error"], str):
+            return response.status, result
+    except (ValueError, KeyError, TypeError):
+        pass
+    raise ValueError(f"{url} is not a control port: {response.status} {body[:200].decode(errors='replace').strip()}")
+
+
+def _authorization(settings: Mapping[str, str]) -> str:
+    mechanism = settings["sasl.mechanism"]
+    options = login_options(settings, mechanism)
+    if mechanism == "OAUTHBEARER":
+        import asyncio
+
+        from klamm.server.security.sasl.token_login import TokenLogin
+
+        return f"Bearer {asyncio.run(TokenLogin(settings, options).token())}"
+    pair = f"{options.get('username', '')}:{options.get('password', '')}"
+    return f"Basic {b64encode(pair.encode()).decode()}"

@@ -1,0 +1,185 @@
+"""The controls over HTTP: `POST /control/NAME` with the arguments as a JSON object.
+
+The port belongs to the process that has started the nodes, so it stays open while they are stopped. A running broker
+decides who may use it, as for its own HTTP services.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+import logging
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.client.record_json import as_json
+from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
+from klamm.control.records import Record
+from klamm.control.table import CONTROLS, call, describe
+from klamm.http.message import Handler, Request, Response, pipeline
+from klamm.http.other_sites import refuse_other_sites
+from klamm.http.server import HttpServer
+from klamm.kproto.errors import KafkaError
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Work, waited
+from klamm.server.config.addresses import Address, address_text
+from klamm.server.config.client_listener import advertised_host
+from klamm.server.config.listener_settings import ListenerSettings
+from klamm.server.http_services import HttpService, asks_users, http_listener
+from klamm.server.security.permissions import authorizer_of
+from klamm.system.tcp import LOOPBACK_HOSTS
+from klamm.system.text_files import decode_text
+
+if TYPE_CHECKING:
+    from klamm.control.inside import Inside
+    from klamm.control.order import Controlled
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.network import Network, TlsContext
+    from klamm.server.broker import Broker
+    from klamm.server.config.broker_config import BrokerConfig
+
+log = logging.getLogger(__name__)
+
+_ROOT: Final = "/control"
+_ALLOWED: Final = Response(204)
+_ADMITTED_MAX: Final = 1000
+
+
+class ControlPort:
+    """`config`: that of a broker, whose listener has the TLS of this port. Raises ConfigError."""
+
+    def __init__(self, cluster: Controlled, network: Network, config: BrokerConfig) -> None:
+        self._cluster, self._tls = cluster, _tls_of(config, cluster.clock)
+        handler = pipeline([_refuse_pages, refuse_other_sites], self._respond)
+        self._server = HttpServer(network, cluster.clock, handler, tls=self._tls)
+        self._is_protected = _is_protected(config)
+        self._tasks: set[asyncio.Task[Response]] = set()
+        self._admitted: set[bytes] = set()
+        """Digests of the credentials that brokers have accepted: they count while no broker is running."""
+
+    async def open(self, address: Address) -> str:
+        """Returns the URL. Raises OSError."""
+        port = await self._server.start(*address)
+        url = f"{'http' if self._tls is None else 'https'}://{address_text(advertised_host(address.host), port)}"
+        log.info("controls: %s%s", url, _ROOT)
+        if not self._is_protected and address.host not in LOOPBACK_HOSTS and not address.host.startswith("127."):
+            log.warning("anyone who reaches port %d can delete all data; --secure requires an administrator", port)
+        return url
+
+    async def close(self) -> None:
+        await self._server.close()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def _respond(self, request: Request) -> Reply[Response]:
+        reply, task = Reply[Response](), asyncio.ensure_future(self._serve(request))
+
+        def done(_: object) -> None:
+            self._tasks.discard(task)
+            if not task.cancelled():
+                error = task.exception()
+                reply.resolve(error if isinstance(error, Exception) else task.result())
+
+        self._tasks.add(task)
+        task.add_done_callback(done)
+        return reply
+
+    async def _serve(self, request: Request) -> Response:
+        if (refusal := await self._refusal(request._replace(body=b""))) is not None:
+            return refusal
+        root, _, name = request.path.rstrip("/").rpartition("/")
+        try:
+            if request.path.rstrip("/") in ("", _ROOT) and request.method == "GET":
+                return _json(200, {name: describe(name) for name in CONTROLS})
+            if root != _ROOT:
+                raise ControlError(NOT_FOUND, f"{request.path} is not served here: controls are at {_ROOT}/NAME")
+            if request.method != "POST" and name in CONTROLS:
+                return _error(ControlError(405, "controls take POST"))._replace(headers=[("Allow", "POST")])
+            return _json(200, await call(self._cluster, name, _arguments(request)))
+        except ControlError as error:
+            return _error(error)
+
+    async def _refusal(self, request: Request) -> Response | None:
+        credentials = request.headers.get("authorization", ""), request.certificate
+        digest = hashlib.sha256(repr(credentials).encode()).digest()
+        try:
+            verdict = await self._cluster.order(0).on_any(_verdict, request)
+        except (ControlError, KafkaError):
+            if digest in self._admitted or not self._is_protected:
+                return None
+            return _error(ControlError(CONFLICT, "no broker is running that could check who you are"))
+        if verdict != _ALLOWED:
+            self._admitted.discard(digest)
+            refusal = _error(ControlError(verdict.status, verdict.body.decode().strip().partition(": ")[2]))
+            return refusal._replace(headers=verdict.headers)
+        if len(self._admitted) >= _ADMITTED_MAX:
+            self._admitted.clear()
+        self._admitted.add(digest)
+        return None
+
+
+def _refuse_pages(request: Request, following: Handler) -> Response | Reply[Response]:
+    """No page is served here, so a request of a page is always that of another site."""
+    if "origin" in request.headers or request.headers.get("sec-fetch-site", "none") != "none":
+        return _error(ControlError(403, "this request comes from a page of another web site"))
+    return following(request)
+
+
+def _arguments(request: Request) -> dict[str, Any]:
+    """Those of the body, and of the query."""
+    try:
+        arguments = json.loads(decode_text(request.body, "the body")) if request.body.strip() else {}
+    except (ValueError, RecursionError) as error:
+        raise ControlError(BAD_ARGUMENT, f"the body is not JSON: {error}") from None
+    if not isinstance(arguments, dict):
+        raise ControlError(BAD_ARGUMENT, 'the body must be a JSON object with the arguments, such as {"by": "8d"}')
+    return request.parameters() | arguments
+
+
+def _json(status: int, value: Any) -> Response:
+    if isinstance(value, list):
+        value = [as_json(*each) if isinstance(each, Record) else each for each in value]
+    return Response(status, json.dumps(value).encode() + b"\n", "application/json")
+
+
+def _error(error: ControlError) -> Response:
+    return _json(error.status, {"error": error.message, "saw": error.saw})
+
+
+def _is_protected(config: BrokerConfig) -> bool:
+    return asks_users(config, http_listener(config)) or bool(config.get("authorizer.class.name"))
+
+
+def _tls_of(config: BrokerConfig, clock: Clock) -> TlsContext | None:
+    listener = http_listener(config)
+    if not listener.security_protocol.endswith("SSL"):
+        return None
+    from klamm.server.security.tls.context import CurrentTls
+    from klamm.server.security.tls.stores import StoreSettings
+
+    settings = ListenerSettings(config.static, listener.name, listener.security_protocol)
+    return CurrentTls(StoreSettings(settings.get, settings.name, config.java_properties), clock).context
+
+
+# -- inside a broker --
+
+
+class _Gate(HttpService):
+    """Responds with `_ALLOWED` to administrators."""
+
+    def __init__(self, broker: Broker) -> None:
+        self.check: Handler = self.respond
+        if http_listener(broker.config).security_protocol != "PLAINTEXT" or authorizer_of(broker) is not None:
+            from klamm.server.security.http_access import HttpAccess
+
+            access = HttpAccess(broker)
+            self.check = pipeline([access.identify], access.guarded(self))
+
+    def respond(self, request: Request) -> Response:
+        return _ALLOWED
+
+
+def _verdict(inside: Inside, request: Request) -> Work[Response]:
+    verdict: Response = yield from waited(inside.kept(_Gate).check(request))
+    return verdict

@@ -1,0 +1,96 @@
+"""Creates the topics, schemas and records that are declared for the start, and again after a reset."""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, NamedTuple
+from urllib.parse import quote
+
+from klamm.client import offsets
+from klamm.client.producing import NewRecord, Producer
+from klamm.client.routing import partitions_of
+from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
+from klamm.control.inside import Inside
+from klamm.control.order import Order
+from klamm.control.topics import Deleted, NewTopic, create
+from klamm.http.message import Request
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.runtime.steps import Work, waited
+
+log = logging.getLogger(__name__)
+
+_SERVER_ERROR: Final = 500
+
+
+class Seed(NamedTuple):
+    """`records`: by topic. `schemas`: subjects with the body of their registration, in its order."""
+
+    topics: Sequence[NewTopic] = ()
+    records: Mapping[str, Sequence[NewRecord]] = {}
+    schemas: Sequence[tuple[str, Mapping[str, Any]]] = ()
+
+
+async def plant(seed: Seed, order: Order) -> None:
+    """A topic that exists stays as it is, and gets no records if it ever had one. Raises ControlError, TimeoutError."""
+    order.cluster.kept(Deleted).names.update(topic.name for topic in seed.topics)
+    for topic in seed.topics:
+        await order.until(lambda: _create(order, topic))  # noqa: B023  # awaited here
+    await order.settle()
+    for subject, body in seed.schemas:
+        await order.until(lambda: order.on_any(_register, subject, body))  # noqa: B023
+    for name, records in seed.records.items():
+        await order.until(lambda: order.on_any(_produce, name, records))  # noqa: B023
+
+
+async def _create(order: Order, topic: NewTopic) -> None:
+    try:
+        await create(order, topic)
+    except KafkaError as error:
+        if error.code == errors.TOPIC_ALREADY_EXISTS:
+            await order.settle()
+            if (count := await order.on_any(_partition_count, topic.name)) != topic.partitions > 0:
+                log.warning("topic %s exists, and keeps its %d partitions in place of %d", topic[0], count, topic[1])
+        elif error.code == errors.INVALID_REPLICATION_FACTOR and await order.on_any(_may_grow, [*order.cluster.nodes]):
+            raise NotYet(f"topic {topic.name} waits for more brokers: {error.message}") from None
+        else:
+            raise ControlError(BAD_ARGUMENT, f"cannot create the topic {topic.name}: {error.message}") from None
+
+
+def _partition_count(inside: Inside, name: str) -> Work[int]:
+    return len((yield from inside.run(partitions_of([name]))))
+
+
+def _may_grow(inside: Inside, own_nodes: list[int]) -> Work[bool]:
+    """Whether the cluster has controllers that were started elsewhere: then other brokers may be starting, too."""
+    yield
+    return not set(inside.broker.metadata.log.raft.history.voters.ids) <= set(own_nodes)
+
+
+def _register(inside: Inside, subject: str, body: Mapping[str, Any]) -> Work[None]:
+    path, headers = f"/subjects/{quote(subject, safe='')}/versions", {"content-type": "application/json"}
+    response = yield from waited(inside.services["registry"].respond(Request("POST", path, "", headers, _bytes(body))))
+    if response.status >= _SERVER_ERROR:
+        raise NotYet(f"the Schema Registry is not available: {response.body.decode()}")
+    if response.status != 200:
+        reason = json.loads(response.body)["message"]
+        raise ControlError(BAD_ARGUMENT, f"cannot register the schema of {subject}: {reason}")
+
+
+def _bytes(body: Mapping[str, Any]) -> bytes:
+    return json.dumps(body).encode()
+
+
+def _produce(inside: Inside, name: str, records: Sequence[NewRecord]) -> Work[None]:
+    partitions = yield from inside.run(partitions_of([name]))
+    if any(end.offset for end in (yield from inside.run(offsets.list_offsets(partitions, offsets.LATEST))).values()):
+        return
+    for record in records:
+        if record.partition is not None and (name, record.partition) not in partitions:
+            raise ControlError(BAD_ARGUMENT, f"a record of {name} is for partition {record.partition}, which it lacks")
+    results = yield from inside.run(Producer(name, 0).produce(records, inside.broker.clock.time_ms()))
+    for number, result in enumerate(results, 1):
+        if isinstance(result, KafkaError):
+            raise ControlError(BAD_ARGUMENT, f"record {number} of {name} is refused: {result}")

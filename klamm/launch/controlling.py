@@ -1,0 +1,78 @@
+"""Gives a cluster that has started its controls, what was declared for it, and its control port."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import AsyncExitStack
+from functools import partial
+from typing import TYPE_CHECKING, Final
+from urllib.parse import urlsplit
+
+from klamm.control.errors import ControlError
+from klamm.control.order import Controlled
+from klamm.launch.spec import SHARED
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from klamm.control.seeding import Seed
+    from klamm.launch.plan import ClusterPlan
+    from klamm.launch.runner import NodeRunner
+
+log = logging.getLogger(__name__)
+
+_SEEDING_S: Final = 120.0
+"""Other brokers may have to start first."""
+
+
+async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_controls: bool) -> Controlled:
+    """Without `has_controls`, nothing watches the nodes. Raises ValueError, KafkaError."""
+    cluster = Controlled(nodes, SystemClock(asyncio.get_running_loop()))
+    if has_controls:
+        await cluster.begin()
+    if plan.seed is not None:
+        await _plant(cluster, plan.seed)
+    return cluster
+
+
+async def _plant(cluster: Controlled, seed: Seed) -> None:
+    from klamm.control.seeding import plant
+
+    cluster.seed, order = partial(plant, seed), cluster.order(_SEEDING_S)
+    if not any("broker" in node.serving.roles for node in order.running):
+        log.info("this node is only a controller: it leaves the declared topics to the brokers")
+        return
+    try:
+        await cluster.seed(order)
+    except ControlError as error:
+        raise ValueError(error.message) from None
+    except TimeoutError:
+        raise ValueError(f"after {_SEEDING_S:g} s: {order.missing and order.missing.reason}") from None
+
+
+async def open_port(
+    plan: ClusterPlan, nodes: Sequence[NodeRunner], cluster: Controlled, resources: AsyncExitStack
+) -> str:
+    """Returns its URL. Raises ValueError, OSError."""
+    from klamm.control.port import ControlPort
+
+    address, brokers = plan.spec.control_address, [node for node in nodes if "broker" in node.serving.roles]
+    assert address is not None
+    if not brokers:
+        raise ValueError("--control needs a node that is a broker; this one is a controller")
+    for node in nodes:
+        _keep_ports(node)
+    port = ControlPort(cluster, TcpNetwork(), brokers[0].plan.config())
+    resources.push_async_callback(port.close)
+    return await port.open(address)
+
+
+def _keep_ports(node: NodeRunner) -> None:
+    """A node that a control starts again has the ports that the system chose at its first start."""
+    plan, ports = node.plan, {name: urlsplit(url).port or 0 for name, url in node.serving.urls.items()}
+    ports[SHARED] = next((port for name, port in ports.items() if plan.services.get(name, True) is True), 0)
+    plan = plan._replace(services={name: port or ports[name] for name, port in plan.services.items()})
+    node.plan = plan._replace(port=int(node.serving.address.rpartition(":")[2])) if plan.port == 0 else plan
