@@ -39,7 +39,9 @@ async def create_topic(
     config: Mapping[str, str] | None = None,
 ) -> dict[str, Any]:
     try:
-        await create(order, NewTopic(topic, partitions, replication_factor or -1, config or {}))
+        await create(
+            order, NewTopic(topic, partitions, -1 if replication_factor is None else replication_factor, config or {})
+        )
     except KafkaError as error:
         if error.code == errors.TOPIC_ALREADY_EXISTS:
             raise

@@ -1,0 +1,164 @@
+"""`reset` returns to the state after the start, with clients connected."""
+
+import json
+import time
+from urllib.request import Request, urlopen
+
+import pytest
+from confluent_kafka import KafkaException
+from confluent_kafka.admin import (
+    AclBinding,
+    AclBindingFilter,
+    AclOperation,
+    AclPermissionType,
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+    ResourcePatternType,
+    ResourceType,
+    ScramCredentialInfo,
+    ScramMechanism,
+    UserScramCredentialDeletion,
+    UserScramCredentialUpsertion,
+)
+
+from compat.harness.waiting import wait_until
+from klamm.client import quotas
+from klamm.client.blocking import Client
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
+from klamm.kproto.messages.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
+from klamm.testing import Cluster
+from klamm.testing.wire import WireClient
+from tests.control.members import member, produce, producer_of
+
+FEW = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 1}
+
+
+def done(futures):
+    return [future.result(30) for future in futures.values()]
+
+
+@pytest.mark.parametrize("brokers", [1, 3])
+def test_connected_consumers_read_exactly_the_records_of_the_next_test(brokers):
+    with (
+        Cluster(brokers=brokers, topics=["t:1"], config=FEW) as cluster,
+        member(cluster, "old") as old,
+        member(cluster, "new", protocol="consumer") as new,
+    ):
+        for count in (3, 5, 2):
+            values = [b"%d of %d" % (number, count) for number in range(count)]
+            produce(cluster, "t", *values)
+            for group in ("old", "new"):
+                cluster.wait(group=group, lag=0, topic="t")
+            assert old.values == new.values == values
+            cluster.reset()
+            old.values.clear(), new.values.clear()
+
+
+def test_groups_go_and_an_open_transaction_is_aborted():
+    with Cluster(config=FEW) as cluster:
+        produce(cluster, "t", b"a")
+        with member(cluster):
+            cluster.wait(group="g", lag=0)
+        idle, busy = (producer_of(cluster, **{"transactional.id": name}) for name in ("idle", "busy"))
+        for producer in (idle, busy):
+            producer.init_transactions()
+        busy.begin_transaction()
+        busy.produce("t", b"open")
+        busy.flush()
+        cluster.reset()
+        assert cluster.events() == []
+        admin = AdminClient(cluster.client_config)
+        assert admin.list_consumer_groups().result(30).valid == []
+        with pytest.raises(KafkaException):
+            busy.commit_transaction(5)
+        idle.begin_transaction()
+        idle.produce("u", b"next")
+        idle.commit_transaction()
+        assert [record.value for record in cluster.records("u")] == [b"next"]
+
+
+@pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_settings_acls_and_users_are_those_of_the_start(process):
+    with Cluster(secure="scram,acl", process=process) as cluster:
+        admin = AdminClient({**cluster.client_config, "log_level": 0})
+        settings = {("broker", "1"): "message.max.bytes", ("group", "g"): "consumer.session.timeout.ms"}
+        any_acl = AclBindingFilter(
+            ResourceType.ANY, None, ResourcePatternType.ANY, None, None, AclOperation.ANY, AclPermissionType.ANY
+        )
+
+        def state():
+            values = [
+                done(admin.describe_configs([ConfigResource(*key)]))[0][name].value for key, name in settings.items()
+            ]
+            users = admin.describe_user_scram_credentials().result(30)
+            return values, sorted(users), admin.describe_acls(any_acl).result(30)
+
+        at_the_start = state()
+        for key, name in settings.items():
+            change = ConfigEntry(name, "50000", incremental_operation=AlterConfigOpType.SET)
+            done(admin.incremental_alter_configs([ConfigResource(*key, incremental_configs=[change])]))
+        acl = "t", ResourcePatternType.LITERAL, "User:bob", "*", AclOperation.READ, AclPermissionType.ALLOW
+        done(admin.create_acls([AclBinding(ResourceType.TOPIC, *acl)]))
+        mechanism = ScramMechanism[cluster.client_config["sasl.mechanism"].replace("-", "_")]
+        added = [
+            UserScramCredentialUpsertion(name, ScramCredentialInfo(mechanism, 4096), b"x") for name in ("eve", "admin")
+        ]
+        done(admin.alter_user_scram_credentials([*added, UserScramCredentialDeletion("alice", mechanism)]))
+        assert all(now != before for now, before in zip(state(), at_the_start, strict=True))
+        cluster.reset()
+        assert state() == at_the_start
+        produce(cluster, "t", b"with the first password")
+
+
+def test_quotas_features_and_schemas_are_those_of_the_start():
+    with Cluster(registry=True) as cluster, WireClient(cluster.bootstrap_servers) as wire:
+
+        def levels():
+            request = ApiVersionsRequest(client_software_name="a", client_software_version="1")
+            return {
+                row.name: row.max_version_level for row in wire.ask(request, 3, ApiVersionsResponse).finalized_features
+            }
+
+        def register(schema):
+            body, url = json.dumps({"schema": schema}).encode(), f"{cluster.registry_url}/subjects/s/versions"
+            with urlopen(Request(url, body, {"Content-Type": "application/json"})) as response:
+                return json.load(response)["id"]
+
+        at_the_start = levels()
+        row = UpdateFeaturesRequest.FeatureUpdateKey(feature="share.version", max_version_level=0, upgrade_type=2)
+        assert not wire.ask(UpdateFeaturesRequest(feature_updates=[row]), 2, UpdateFeaturesResponse).error_code
+        assert levels() != at_the_start
+        assert register('"string"') == 1
+        with Client([cluster.bootstrap_servers], time) as client:
+            client.run(quotas.alter_quotas({"client-id": "c"}, {"producer_byte_rate": 1.0}))
+            cluster.reset()
+            assert not client.run(quotas.list_quotas({}))
+        assert levels() == at_the_start
+        assert register('"int"') == 1
+
+
+@pytest.mark.parametrize("partitions", [1, 5])
+def test_a_topic_that_a_client_has_created_again_can_be_created(partitions):
+    with Cluster(config={"num.partitions": 3}) as cluster, WireClient(cluster.bootstrap_servers) as wire:
+
+        def partitions_of(name):
+            request = MetadataRequest(topics=[MetadataRequest.MetadataRequestTopic(name=name)])
+            return len(wire.ask(request, 12, MetadataResponse).topics[0].partitions)
+
+        for name in ("t", "used"):
+            cluster.create_topic(name)
+        cluster.reset()
+        for name in ("t", "used", "never-deleted"):
+            wait_until(lambda: partitions_of(name) == 3)  # noqa: B023
+        produce(cluster, "used", b"a")
+        cluster.create_topic("t", partitions, config={"retention.ms": "5"})
+        assert partitions_of("t") == partitions
+        admin = AdminClient(cluster.client_config)
+        assert done(admin.describe_configs([ConfigResource("topic", "t")]))[0]["retention.ms"].value == "5"
+        for name in ("t", "used", "never-deleted"):
+            with pytest.raises(KafkaError, match="TOPIC_ALREADY_EXISTS"):
+                cluster.create_topic(name)
