@@ -183,7 +183,7 @@ class ClusterClient:
             policies = policies._replace(authorizer=None)
         header, handler = counted_header(broker, context), None
         if header.route.is_forwarded:
-            handler = broker.controller.send
+            handler = partial(broker.controller.send, version=None if newest is None else version)
         elif broker.brokers.local(destination) is None:  # that broker has its own fault rules and observers
             policies = policies._replace(faults=None, observers=())
             handler = partial(self._channel(destination).send, version=None if newest is None else version)

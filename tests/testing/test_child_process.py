@@ -36,9 +36,10 @@ def test_nothing_is_changed_on_another_cluster(process: bool) -> None:
         other.create_topic("precious")
         advertised = {"advertised.listeners": f"PLAINTEXT://{other.bootstrap_servers}"}
         with Cluster(process=process, config=advertised) as cluster:
-            for change in (cluster.reset, lambda: cluster.create_topic("t"), cluster.topics):
+            for change in (lambda: cluster.create_topic("t"), cluster.topics):
                 with pytest.raises(ClusterError, match="belongs to another cluster"):
                     change()
+            cluster.reset()
         assert other.topics() == ["precious"]
 
 

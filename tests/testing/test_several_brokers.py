@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import threading
 from pathlib import Path
+from urllib.request import Request, urlopen
 
 import pytest
 from kafka import KafkaConsumer, KafkaProducer
@@ -174,3 +176,13 @@ def test_a_single_node_can_go_and_come_back_too(process: bool) -> None:
             go()
             node.start()
         assert values(cluster, "t", 2 - process) == [b"value"] * (2 - process)
+
+
+def test_each_broker_deletes_topics_over_http() -> None:
+    """Also those that are not the active controller."""
+    with Cluster(brokers=3, rest=True, topics=["t1", "t2", "t3"]) as cluster:
+        for node_id, node in cluster.nodes.items():
+            with urlopen(f"{node.urls['rest']}/v3/clusters") as response:
+                cluster_id = json.load(response)["data"][0]["cluster_id"]
+            urlopen(Request(f"{node.urls['rest']}/v3/clusters/{cluster_id}/topics/t{node_id}", method="DELETE")).close()
+        wait_until(lambda: cluster.topics() == [])

@@ -57,14 +57,18 @@ class ControllerChannel:
         self._is_closed = False
         metadata.on_leader(self._leader_changed)
 
-    def send(self, request: Message, *, timeout_ms: float | None = None) -> Reply[Message]:
-        return self.call(lambda: self._metadata.submit(request), request, timeout_ms)
+    def send(self, request: Message, *, timeout_ms: float | None = None, version: int | None = None) -> Reply[Message]:
+        """`version`: for a request that does not fit the newest one."""
+        return self.call(lambda: self._metadata.submit(request), request, timeout_ms, version)
 
-    def call(self, here: Callable[[], Any], request: Message, timeout_ms: float | None = None) -> Reply[Any]:
+    def call(
+        self, here: Callable[[], Any], request: Message, timeout_ms: float | None = None, version: int | None = None
+    ) -> Reply[Any]:
         """Call `here()`, which returns a response or a Reply, if the controller is in this process; else send
         `request`.
         """
         pending = _PendingRequest(self, here, request, self._timeout_ms if timeout_ms is None else timeout_ms)
+        pending.version = version
         self._pending[pending] = None
         pending.attempt()
         return pending.reply
@@ -136,6 +140,7 @@ class _PendingRequest:
         self._owner = owner
         self._here = here
         self._request = request
+        self.version: int | None = None
         self._deadline_ms = owner.channels.clock.monotonic_ms() + timeout_ms
         self._timer: Timer | None = None
 
@@ -158,7 +163,7 @@ class _PendingRequest:
             self._retry(KafkaError(errors.NOT_CONTROLLER, "there is no active controller"))
             return
         left_ms = self._deadline_ms - self._owner.channels.clock.monotonic_ms()
-        self._owner.channel(endpoint).send(self._request, timeout_ms=max(left_ms, 1)).then(self._received)
+        self._owner.channel(endpoint).send(self._request, self.version, timeout_ms=max(left_ms, 1)).then(self._received)
 
     def _received(self, response: Any) -> None:
         if isinstance(response, KafkaError):
