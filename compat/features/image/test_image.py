@@ -68,6 +68,21 @@ def test_data_stay_in_a_volume(engine: Engine, volume: str, directory: str) -> N
         engine.run("volume", "rm", name)
 
 
+def test_declared_topics_and_init_scripts(engine: Engine, tmp_path: Path) -> None:
+    """They are there when the container is healthy, and a restart adds nothing."""
+    tmp_path.chmod(0o755)
+    (tmp_path / "topics.sh").write_text(f"({_TOPICS} --create --topic scripted && echo a | klamm produce declared) &\n")
+    name = free_name("klamm-test")
+    options = "--volume", f"{name}:/bitnami", "--volume", f"{tmp_path}:/docker-entrypoint-initdb.d:ro"
+    try:
+        for _ in range(2):
+            with running(engine, *options, "--env", "KAFKA_CREATE_TOPICS=declared:1:1") as container:
+                assert engine.run("exec", container, *_TOPICS.split(), "--list").split() == ["declared", "scripted"]
+                assert engine.run("exec", container, "klamm", "consume", "declared", "--exit").split() == ["a"]
+    finally:
+        engine.run("volume", "rm", name)
+
+
 def test_the_container(engine: Engine) -> None:
     """A user without rights, a health check without a port, and a stop in time."""
     with running(engine, "--cap-drop", "ALL", "--env", "KAFKA_LISTENERS=PLAINTEXT://:9999") as container:

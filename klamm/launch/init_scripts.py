@@ -1,0 +1,70 @@
+"""Runs the init scripts of Bitnami's image once for each data directory, while the broker serves.
+
+Bitnami runs them before Kafka starts, so scripts that create topics do that in the background. Such jobs are awaited.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import os
+import subprocess
+import sys
+import threading
+from typing import IO, Final
+
+log = logging.getLogger(__name__)
+
+_DONE_FILE: Final = "klamm.init-scripts"
+"""In the data directory: the scripts that have run, one on each line. Kafka ignores it."""
+_BACKGROUND_S: Final = 90.0
+"""A job that runs longer is taken for one that never ends."""
+
+
+class ScriptFailed(Exception):
+    pass
+
+
+def run_init_scripts(folder: str, data_dir: str | None) -> None:
+    """Run each `.sh` file that has not run yet, by name. `data_dir` None: all. Raises ScriptFailed, OSError."""
+    names = sorted(
+        os.path.relpath(os.path.join(place, name), folder)
+        for place, _, files in os.walk(folder)
+        for name in files
+        if "/.." not in place  # Kubernetes links the files of a ConfigMap from such a folder
+    )
+    done_file = os.devnull if data_dir is None else os.path.join(data_dir, _DONE_FILE)
+    done = []
+    with contextlib.suppress(FileNotFoundError), open(done_file, "rb") as file:
+        done = file.read().splitlines()
+    for name in names:
+        if not name.lower().endswith(".sh"):
+            log.warning("%s/%s is not run: its name does not end with .sh", folder, name)
+        elif os.fsencode(name) not in done:
+            _run(os.path.join(folder, name))
+            with open(done_file, "ab") as file:
+                file.write(os.fsencode(name) + b"\n")
+
+
+def _run(path: str) -> None:
+    log.info("running %s", path)
+    with open(path, "rb") as file:
+        content = file.read()
+    # Git for Windows ends lines with CR LF, which no shell accepts.
+    text = content.removeprefix(b"\xef\xbb\xbf").replace(b"\r\n", b"\n")
+    is_program = text == content and text.startswith(b"#!") and os.access(path, os.X_OK)
+    command = [path] if is_program else ["bash", "-c", os.fsdecode(text), path]
+    script = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    copying = threading.Thread(target=_copy, args=(script.stdout,), daemon=True)
+    copying.start()
+    if script.wait():
+        raise ScriptFailed(f"{path} ended with status {script.returncode}")
+    copying.join(_BACKGROUND_S)  # jobs in the background have the same output
+    if copying.is_alive():
+        log.warning("a job of %s is still running after %g s; the broker is reported as ready", path, _BACKGROUND_S)
+
+
+def _copy(output: IO[bytes]) -> None:
+    with output:
+        for line in output:
+            sys.stderr.write(line.decode(errors="replace"))
