@@ -115,8 +115,8 @@ class System(Protocol):
     def resume(self, child: subprocess.Popen[bytes], /) -> None:
         """Let a child continue if a signal has suspended it."""
 
-    def watch_pipe(self, loop: asyncio.AbstractEventLoop, fd: int, read: Callable[[], bool], /) -> None:
-        """Call `read` whenever a pipe has data or has ended, until it returns False."""
+    def watch_pipe(self, loop: asyncio.AbstractEventLoop, fd: int, on_data: Callable[[bytes], None], /) -> None:
+        """Call `on_data` in the event loop with what a pipe has, and at its end with no bytes."""
 
     def wait_readable(self, pipe: IO[bytes], seconds: float, /) -> bool:
         """Wait until a pipe has data or has ended. False after `seconds`."""

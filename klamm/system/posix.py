@@ -197,8 +197,19 @@ def resume(child: subprocess.Popen[bytes]) -> None:
     child.send_signal(signal.SIGCONT)
 
 
-def watch_pipe(loop: asyncio.AbstractEventLoop, fd: int, read: Callable[[], bool]) -> None:
-    loop.add_reader(fd, lambda: read() or loop.remove_reader(fd))
+def watch_pipe(loop: asyncio.AbstractEventLoop, fd: int, on_data: Callable[[bytes], None]) -> None:
+    def read() -> None:
+        try:
+            data = os.read(fd, 65536)
+        except BlockingIOError:
+            return
+        except OSError:
+            data = b""  # a reset socket is closed, too
+        if not data:
+            loop.remove_reader(fd)
+        on_data(data)
+
+    loop.add_reader(fd, read)
 
 
 def wait_readable(pipe: IO[bytes], seconds: float) -> bool:

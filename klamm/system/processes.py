@@ -24,7 +24,6 @@ log = logging.getLogger(__name__)
 STANDARD_INPUT: Final = 0
 STOPPED_BEFORE_ITS_HANDLER: Final = -signal.SIGTERM
 """The exit status of a process that was asked to stop before it had called `on_stop`."""
-_READ_BYTES: Final = 65536
 _LINE_BYTES_MAX: Final = 1 << 24
 
 
@@ -62,23 +61,16 @@ def watch_parent(
     """Pass on each line of the parent's pipe, and at last its end, in the running event loop."""
     rest = b""
 
-    def read() -> bool:
+    def on_data(data: bytes) -> None:
         nonlocal rest
-        try:
-            data = os.read(descriptor, _READ_BYTES)
-        except BlockingIOError:
-            return True
-        except OSError:
-            data = b""  # a reset socket is closed, too
         if not data:
             log.info("the program that started klamm has ended or closed its pipe: stopping")
             on_closed()
         *lines, rest = (rest[-_LINE_BYTES_MAX:] + data).split(b"\n")
         for line in lines:
             on_line(line.strip())
-        return bool(data)
 
-    SYSTEM.watch_pipe(asyncio.get_running_loop(), descriptor, read)
+    SYSTEM.watch_pipe(asyncio.get_running_loop(), descriptor, on_data)
 
 
 def take_standard_output() -> TextIO:

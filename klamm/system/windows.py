@@ -5,6 +5,7 @@ Python's own functions open files so that they cannot be renamed or removed, and
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import errno
 import mmap
@@ -45,6 +46,7 @@ _set_file_information = _function("SetFileInformationByHandle", _BOOL, _HANDLE, 
 _lock_file = _function("LockFileEx", _BOOL, _HANDLE, _DWORD, _DWORD, _DWORD, _DWORD, _POINTER)
 _unlock_file = _function("UnlockFileEx", _BOOL, _HANDLE, _DWORD, _DWORD, _DWORD, _POINTER)
 _peek_pipe = _function("PeekNamedPipe", _BOOL, _HANDLE, _POINTER, _DWORD, _POINTER, _POINTER, _POINTER)
+_read_file = _function("ReadFile", _BOOL, _HANDLE, _POINTER, _DWORD, _POINTER, _POINTER)
 _open_process = _function("OpenProcess", _HANDLE, _DWORD, _BOOL, _DWORD)
 _create_event = _function("CreateEventW", _HANDLE, _POINTER, _BOOL, _BOOL, _TEXT)
 _open_event = _function("OpenEventW", _HANDLE, _DWORD, _BOOL, _TEXT)
@@ -63,6 +65,8 @@ _OPEN_EXISTING, _OPEN_ALWAYS, _FILE_ATTRIBUTE_NORMAL = 3, 4, 0x80
 _FILE_END_OF_FILE_INFO: Final = 6
 _LOCK_AT_ONCE, _LOCK_EXCLUSIVE = 1, 2
 _SHARING_VIOLATION, _LOCK_VIOLATION = 32, 33
+_CANNOT_PEEK: Final = (1, 6, 50, 87)
+"""The errors of PeekNamedPipe for a stream that is no pipe of Windows, such as one of Linux under wine."""
 _WAIT_TIMEOUT, _INFINITE = 0x102, 0xFFFFFFFF
 _CTRL_C, _CTRL_BREAK, _CTRL_CLOSE = 0, 1, 2
 
@@ -304,12 +308,30 @@ def resume(child: subprocess.Popen[bytes]) -> None:
     """Nothing: there is no signal that suspends a process."""
 
 
-def watch_pipe(loop: asyncio.AbstractEventLoop, fd: int, read: Callable[[], bool]) -> None:
+def watch_pipe(loop: asyncio.AbstractEventLoop, fd: int, on_data: Callable[[bytes], None]) -> None:
     """Polls: while a thread waits in a read, all other calls on that pipe wait too, even those that load a library."""
     while _is_readable(fd):
-        if not read():
+        if ctypes.get_last_error() in _CANNOT_PEEK:
+            threading.Thread(target=_copy_pipe, args=(loop, fd, on_data), name="klamm-parent", daemon=True).start()
             return
-    loop.call_later(_POLL_S, watch_pipe, loop, fd, read)
+        on_data(data := _read_pipe(fd))
+        if not data:
+            return
+    loop.call_later(_POLL_S, watch_pipe, loop, fd, on_data)
+
+
+def _copy_pipe(loop: asyncio.AbstractEventLoop, fd: int, on_data: Callable[[bytes], None]) -> None:
+    with contextlib.suppress(RuntimeError):  # the loop is closed
+        while data := _read_pipe(fd):
+            loop.call_soon_threadsafe(on_data, data)
+        loop.call_soon_threadsafe(on_data, b"")
+
+
+def _read_pipe(fd: int) -> bytes:
+    """Not os.read, which holds a lock of the C library while it waits."""
+    buffer, size = ctypes.create_string_buffer(65536), _DWORD()
+    _read_file(msvcrt.get_osfhandle(fd), buffer, len(buffer), ctypes.byref(size), None)
+    return buffer.raw[: size.value]
 
 
 def wait_readable(pipe: IO[bytes], seconds: float) -> bool:
@@ -324,6 +346,7 @@ def wait_readable(pipe: IO[bytes], seconds: float) -> bool:
 def _is_readable(fd: int) -> bool:
     """Whether a pipe has data or has ended."""
     size = _DWORD()
+    ctypes.set_last_error(0)
     return not _peek_pipe(msvcrt.get_osfhandle(fd), None, 0, None, ctypes.byref(size), None) or size.value > 0
 
 

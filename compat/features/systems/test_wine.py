@@ -1,8 +1,10 @@
 """klamm from its wheel, with CPython for Windows under wine. Run it alone: under load, wine is very slow."""
 
+import json
 import os
 import subprocess
 import sys
+from subprocess import PIPE
 
 import pytest
 
@@ -50,6 +52,15 @@ def test_klamms_own_tests(windows_python):
 )
 def test_suites_on_linux_with_a_broker_on_windows(windows_python, arguments):
     run(sys.executable, *arguments, KLAMM_PYTHON=windows_python)
+
+
+def test_a_program_on_linux_stops_it_by_closing_its_input(windows_python):
+    options = ("--memory", "--port", "0", "--ready-file", "-", "--stop-on-stdin-close")
+    with subprocess.Popen([windows_python, "-m", "klamm", "start", *options], stdin=PIPE, stdout=PIPE) as broker:
+        config = {"bootstrap.servers": json.loads(broker.stdout.readline())["bootstrap_servers"]}
+        produce(config, "t", [(None, b"a")])
+        broker.stdin.close()
+        assert broker.wait(60) == 0
 
 
 def test_windows_and_linux_take_turns_on_a_directory(windows_python, tmp_path):
