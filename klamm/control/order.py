@@ -15,6 +15,7 @@ from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from klamm.control.inside import Inside
+    from klamm.control.seeding import Seed
     from klamm.runtime.clock import Clock
     from klamm.runtime.steps import Work
 
@@ -65,8 +66,8 @@ class Controlled:
         """Functions with their arguments, which are called inside each broker that starts again."""
         self.on_reset: dict[Hashable, Callable[[Order], Awaitable[None]]] = {}
         """What a control that has been used must undo in a reset, before all else."""
-        self.seed: Callable[[Order], Awaitable[None]] | None = None
-        """Creates what was declared for the start."""
+        self.seed: Seed | None = None
+        """What was declared for the start."""
         self.down: dict[int, asyncio.Future[None]] = {}
         """The nodes that a control has ended. Each future is resolved when its node serves again."""
         self._kept: dict[Callable[[], Any], Any] = {}

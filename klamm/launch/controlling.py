@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import AsyncExitStack
-from functools import partial
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
@@ -41,12 +40,12 @@ async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_co
 async def _plant(cluster: Controlled, seed: Seed) -> None:
     from klamm.control.seeding import plant
 
-    cluster.seed, order = partial(plant, seed), cluster.order(_SEEDING_S)
+    cluster.seed, order = seed, cluster.order(_SEEDING_S)
     if not any("broker" in node.serving.roles for node in order.running):
         log.info("this node is only a controller: it leaves the declared topics to the brokers")
         return
     try:
-        await cluster.seed(order)
+        await plant(seed, order)
     except ControlError as error:
         raise ValueError(error.message) from None
     except TimeoutError:

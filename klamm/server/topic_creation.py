@@ -55,6 +55,8 @@ class TopicCreation:
         """Names of deleted topics that have not been requested since, the latest last."""
         self.automatic: set[bytes] = set()
         """The ids of the topics that this broker has had created, until they are deleted."""
+        self.known_counts: dict[str, int] = {}
+        """Name -> partitions, for topics that a reset has deleted under connected consumers."""
         self.auto_create = config.bool("auto.create.topics.enable")
         metadata.add_publisher(self._publish)
 
@@ -123,7 +125,7 @@ class TopicCreation:
             count = self._config.int("offsets.topic.replication.factor")
             return schemas_topic(count if count <= len(self._metadata.image.cluster.brokers) else self._own(_REPLICAS))
         if name not in INTERNAL_TOPICS:
-            count, factor = self._own("num.partitions"), self._own(_REPLICAS)
+            count, factor = self.known_counts.get(name) or self._own("num.partitions"), self._own(_REPLICAS)
             return Creatable(name=name, num_partitions=count, replication_factor=factor, assignments=[], configs=[])
         partitions, replicas = _INTERNAL[name]
         return Creatable(

@@ -58,6 +58,20 @@ def test_connected_consumers_read_exactly_the_records_of_the_next_test(brokers):
             old.values.clear(), new.values.clear()
 
 
+def test_a_consumer_that_is_back_before_its_topic_gets_it():
+    slow = {"topic.metadata.refresh.interval.ms": 300_000}
+    with Cluster(config=FEW) as cluster:
+        cluster.create_topic("t", 2)
+        with member(cluster, **slow) as reader:
+            cluster.wait(group="g")
+            cluster.reset()
+            assert cluster.wait(group="g")["members"][0]["partitions"] == {}
+            cluster.create_topic("t", 2)
+            assert cluster.wait(group="g")["members"][0]["partitions"] == {"t": [0, 1]}
+            produce(cluster, "t", b"a", partition=1)
+            wait_until(lambda: reader.values == [b"a"])
+
+
 def test_groups_go_and_an_open_transaction_is_aborted():
     with Cluster(config=FEW) as cluster:
         produce(cluster, "t", b"a")
