@@ -27,6 +27,8 @@ _OF_MEMBERS: Final = frozenset(
 _USUAL_INTERVAL_MS: Final = 3000
 """Between the heartbeats of a classic member, in all common clients."""
 _LATE_MS: Final = 1000
+SILENCE_MS: Final = _USUAL_INTERVAL_MS + _LATE_MS
+"""A member that is alive finds a new coordinator within this time."""
 _KEPT_MIN: Final = 1000
 
 
@@ -36,6 +38,7 @@ class _Heard(NamedTuple):
     connection: Connection
     at_ms: float
     interval_ms: float
+    has_left: bool
 
 
 class Presence:
@@ -46,11 +49,22 @@ class Presence:
         self._heard: dict[MemberKey, _Heard] = {}
         self._kept_max = _KEPT_MIN
         self._unaware: set[MemberKey] = set()
+        self._pending: dict[Connection, Call] = {}
 
     def is_connected(self, member: MemberKey) -> bool | None:
         """Whether the connection of its last request is open. None: it has sent none to this run of the broker."""
         heard = self._heard.get(member)
-        return None if heard is None else heard.connection.is_open and not heard.connection.has_eof
+        return None if heard is None else _is_open(heard.connection)
+
+    def waiting(self) -> set[MemberKey]:
+        """The members that wait for a response, on an open connection."""
+        requests: list[Any] = [call.request for each, call in self._pending.items() if _is_open(each)]
+        return {(request.group_id, request.member_id) for request in requests if request is not None}
+
+    def is_alive(self, member: MemberKey, since_ms: float) -> bool | None:
+        """Whether it is connected and has not left. None: it has sent no request since that monotonic time."""
+        heard = self._heard.get(member)
+        return None if heard is None or heard.at_ms < since_ms else _is_open(heard.connection) and not heard.has_left
 
     def expelling(self, member: MemberKey) -> None:
         if member in self._heard:
@@ -71,9 +85,12 @@ class Presence:
         return context.api_key in _OF_MEMBERS
 
     def began(self, call: Call) -> None:
-        """The member is not known before the request is decoded."""
+        if call.connection is not None:
+            self._pending[call.connection] = call  # the member is not known before the request is decoded
 
     def ended(self, call: Call, response: Message | None) -> None:
+        if call.connection is not None:
+            self._pending.pop(call.connection, None)
         request: Any = call.request
         if request is None or call.connection is None:
             return
@@ -82,15 +99,22 @@ class Presence:
         interval_ms: float = getattr(response, "heartbeat_interval_ms", 0) or _USUAL_INTERVAL_MS
         if call.context.api_key == apis.HEARTBEAT and (before := self._heard.get(member)) is not None:
             interval_ms = max(before.interval_ms, now_ms - before.at_ms)
-        self._heard[member] = _Heard(call.connection, now_ms, interval_ms)
+        # A static member that leaves stays in its group until its session ends.
+        has_left = getattr(request, "member_epoch", 0) < 0
+        self._heard[member] = _Heard(call.connection, now_ms, interval_ms, has_left)
         if getattr(response, "error_code", 0) or getattr(request, "member_epoch", None) == 0:
             self._unaware.discard((request.group_id, request.member_id))
-        if len(self._heard) > self._kept_max:
+        if len(self._heard) + len(self._pending) > self._kept_max:
+            self._pending = {each: call for each, call in self._pending.items() if each.is_open}
             recent_ms = now_ms - 100 * _USUAL_INTERVAL_MS
             self._heard = {
                 key: each for key, each in self._heard.items() if each.connection.is_open and each.at_ms > recent_ms
             }
-            self._kept_max = max(2 * len(self._heard), _KEPT_MIN)
+            self._kept_max = max(2 * (len(self._heard) + len(self._pending)), _KEPT_MIN)
+
+
+def _is_open(connection: Connection) -> bool:
+    return connection.is_open and not connection.has_eof
 
 
 def watch_members(inside: Inside) -> Work[None]:

@@ -203,6 +203,11 @@ class Driver(Generic[Rec]):
             raise KafkaError(self._closed)
         return self._run(command)
 
+    @property
+    def timers(self) -> Timers[Hashable, Command | KeyedCommand]:
+        """Those that commands have set."""
+        return self._timers
+
     def close(self, code: int) -> None:
         """Stop: cancel the timers and fail every response that is held back with `code`."""
         self._closed = code

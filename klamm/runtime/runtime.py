@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeVar
 from weakref import WeakSet
 
+from klamm.runtime.advances import Advances
 from klamm.runtime.io_thread import IoThread, NewIo, ThreadIo, new_thread_io
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Steps
@@ -29,7 +30,7 @@ class Runtime:
         """`kafka_clock` None: Kafka's time is real time. `new_io` replaces real threads in simulations."""
         self.clock = clock
         self._kafka_timers: Timers[_KafkaTimer, Callable[[], None]] = Timers(kafka_clock or clock, _call)
-        self.kafka_clock: Clock = _KafkaClock(kafka_clock or clock, self._kafka_timers)
+        self.kafka_clock = KafkaClock(kafka_clock or clock, self._kafka_timers)
         self.steps = Steps(clock)
         self._new_io = new_io
         self._all_threads: WeakSet[IoThread] = WeakSet()
@@ -89,12 +90,18 @@ class Runtime:
                 io.close()
 
 
-class _KafkaClock:
+class KafkaClock:
     """The time of `source`, with timers in a queue that the runtime can inspect."""
 
     def __init__(self, source: Clock, timers: Timers[_KafkaTimer, Callable[[], None]]) -> None:
         self.time_ms, self.monotonic_ms = source.time_ms, source.monotonic_ms
         self._timers = timers
+        self.advances = Advances()
+
+    def age_ms(self, time_ms: int) -> int:
+        """The age of state that a broker has given this wall time, with what tests have added since."""
+        age_ms = self.time_ms() - time_ms
+        return age_ms + self.advances.added_ms(time_ms) if self.advances.times_ms else age_ms
 
     def call_soon(self, callback: Callable[[], None]) -> Timer:
         return self.call_later(0, callback)

@@ -163,6 +163,17 @@ class Lane:
         if not self._is_active:
             self._run()
 
+    def drained(self) -> Reply[None]:
+        """Resolves when the work that is in the lane now has been done."""
+        reply: Reply[None] = Reply()
+
+        def work() -> Iterator[None]:
+            self._steps.queue(partial(reply.resolve, None))
+            yield from ()
+
+        self.do(work())
+        return reply
+
     def close(self) -> None:
         """Drop all unfinished work."""
         self._works.clear()

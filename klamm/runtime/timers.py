@@ -63,6 +63,19 @@ class Timers(Generic[K, V]):
             self._queue = [item for item in self._queue if item[2].queued_ms == item[0]]
             heapify(self._queue)
 
+    def delays_ms(self) -> dict[K, float]:
+        """The time until each timer is due."""
+        now_ms = self._clock.monotonic_ms()
+        return {key: entry.due_ms - now_ms for key, entry in self._entries.items()}
+
+    def hasten(self, key: K, by_ms: float) -> None:
+        """Make a timer due earlier, if it is set. Those that become overdue keep their order."""
+        if (entry := self._entries.get(key)) is not None:
+            entry.due_ms -= by_ms
+            if entry.due_ms < entry.queued_ms:
+                self._enqueue(entry)
+                self._wake_later()
+
     def __len__(self) -> int:
         return len(self._entries)
 

@@ -33,18 +33,11 @@ class PeriodicWork(Service):
         every(real, "log.flush.start.offset.checkpoint.interval.ms", log_dirs.checkpoint_log_start_offsets)
         every(kafka, "log.retention.check.interval.ms", lambda: log_dirs.check_retention(kafka.time_ms()))
         every(kafka, "log.flush.scheduler.interval.ms", lambda: log_dirs.flush_due(kafka.time_ms()))
-        every(kafka, "producer.id.expiration.check.interval.ms", self._expire_producers)
+        every(kafka, "producer.id.expiration.check.interval.ms", lambda: expire_producers(self._broker))
 
     async def stop(self) -> None:
         for timer in self._timers.values():
             timer.cancel()
-
-    def _expire_producers(self) -> None:
-        broker = self._broker
-        expiration_ms = broker.settings.broker(broker.metadata.image, "producer.id.expiration.ms")
-        assert isinstance(expiration_ms, int)  # the setting can change while the broker runs
-        broker.log_dirs.set_producer_id_expiration(expiration_ms)
-        broker.log_dirs.remove_expired_producers(broker.kafka_clock.time_ms())
 
     def _every(self, clock: Clock, setting: str, work: Callable[[], None]) -> None:
         broker = self._broker
@@ -63,3 +56,11 @@ class PeriodicWork(Service):
             if not broker.config.is_set(_DELAY):
                 first_ms = min(first_ms, interval_ms)
             self._timers[setting] = clock.call_later(first_ms, run)
+
+
+def expire_producers(broker: Broker) -> None:
+    """Begin to remove the expired producers of all logs."""
+    expiration_ms = broker.settings.broker(broker.metadata.image, "producer.id.expiration.ms")
+    assert isinstance(expiration_ms, int)  # the setting can change while the broker runs
+    broker.log_dirs.set_producer_id_expiration(expiration_ms)
+    broker.log_dirs.remove_expired_producers(broker.kafka_clock.time_ms())

@@ -49,12 +49,13 @@ class ShardState(Enum):
     FAILED = "failed"
 
 
-class _Active(NamedTuple, Generic[S]):
-    """A shard that has been loaded, from the log up to `end_offset`."""
+class Active(NamedTuple, Generic[S]):
+    """A shard that has been loaded, from the log up to `end_offset`, at the monotonic time `loaded_ms`."""
 
     shard: S
     driver: Driver[Entry]
     end_offset: int
+    loaded_ms: float
 
 
 class _Led(Generic[S]):
@@ -66,7 +67,7 @@ class _Led(Generic[S]):
         self.index = index
         self.partition = partition
         self.state = ShardState.INITIAL
-        self.active: _Active[S] | None = None
+        self.active: Active[S] | None = None
         self.failures = 0
         self.timer: Timer | None = None
         """The next attempt to load, or the next cleanup."""
@@ -172,7 +173,7 @@ class CoordinatorRuntime(Generic[S]):
             timeout_ms=settings.commit_timeout_ms,
             timer_clock=self._kafka_clock,
         )
-        led.active, led.state = _Active(shard, driver, end_offset), ShardState.ACTIVE
+        led.active, led.state = Active(shard, driver, end_offset, self._clock.monotonic_ms()), ShardState.ACTIVE
         if led.failures:
             log.info("loaded %s-%d after %d failed attempts", settings.topic, led.index, led.failures)
         self._schedule_cleanup(led, led.active)
@@ -202,12 +203,23 @@ class CoordinatorRuntime(Generic[S]):
             if led.active is not None:
                 yield from self._write(led, led.active.driver, led.active.shard.on_image(delta, image))
 
-    def _schedule_cleanup(self, led: _Led[S], active: _Active[S]) -> None:
+    def _schedule_cleanup(self, led: _Led[S], active: Active[S]) -> None:
         def clean_up() -> None:
             self._lane.do(self._write(led, active.driver, active.shard.clean_up()))
             self._schedule_cleanup(led, active)
 
         led.timer = self._kafka_clock.call_later(self._settings.cleanup_interval_ms, clean_up)
+
+    def clean_up_now(self) -> Reply[None]:
+        """Clean up all shards, after those that are loading. Resolves when the records are appended."""
+
+        def clean_up() -> Iterator[None]:
+            for led in list(self._led.values()):
+                if led.active is not None:
+                    yield from self._write(led, led.active.driver, led.active.shard.clean_up())
+
+        self._lane.do(clean_up())
+        return self._lane.drained()
 
     def _write(
         self, led: _Led[S], driver: Driver[Entry], records: Iterable[CoordinatorRecord | None]
@@ -239,6 +251,11 @@ class CoordinatorRuntime(Generic[S]):
         return [led.active.shard for led in self._led.values() if led.active is not None]
 
     @property
+    def active(self) -> list[Active[S]]:
+        """The same with their drivers."""
+        return [led.active for led in self._led.values() if led.active is not None]
+
+    @property
     def is_loading(self) -> bool:
         """Whether a shard is not active yet. A failed one does not count."""
         return any(led.state in (ShardState.INITIAL, ShardState.LOADING) for led in self._led.values())
@@ -253,14 +270,14 @@ class CoordinatorRuntime(Generic[S]):
     ) -> R | Reply[R]:
         """The same on the shard of a partition."""
         try:
-            shard, driver, _ = self._active(index)
+            shard, driver, _, _ = self._active(index)
             return driver.execute(partial(command, shard), lambda code: failed(coordinator_error(code)))
         except KafkaError as error:
             return failed(error.code)
 
     def run(self, key: str, command: Callable[[S], Decision[R, Entry]]) -> None:
         """Run `command` without waiting for the commit. Raises KafkaError."""
-        shard, driver, _ = self._find(key)
+        shard, driver, _, _ = self._find(key)
         driver.run(partial(command, shard))
 
     def read(self, key: str, query: Callable[[S], R], failed: Callable[[int], R]) -> R:
@@ -278,10 +295,10 @@ class CoordinatorRuntime(Generic[S]):
         led = self._led.get(partition_for(key, self._partition_count)) if self._led else None
         return led is not None and led.active is not None and led.partition.high_watermark < led.active.end_offset
 
-    def _find(self, key: str) -> _Active[S]:
+    def _find(self, key: str) -> Active[S]:
         return self._active(partition_for(key, self._partition_count) if self._led else -1)
 
-    def _active(self, index: int) -> _Active[S]:
+    def _active(self, index: int) -> Active[S]:
         led = self._led.get(index)
         if led is not None and led.active is not None:
             return led.active

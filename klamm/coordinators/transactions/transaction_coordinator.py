@@ -209,7 +209,7 @@ class TransactionCoordinator:
             return _not_listed(errors.COORDINATOR_NOT_AVAILABLE)
         if self.runtime.is_loading:
             return _not_listed(errors.COORDINATOR_LOAD_IN_PROGRESS)
-        matches, unknown_states = transaction_filter(request, self._kafka_clock.time_ms())
+        matches, unknown_states = transaction_filter(request, self._kafka_clock.age_ms)
         text = request.transactional_id_pattern
         pattern = (yield from compile_pattern(text)) if text else None
         results: list[ListedTransaction] = []
@@ -272,6 +272,11 @@ class TransactionCoordinator:
             self._clock.call_later(RETRY_MS, lambda: self._complete(ending))
         else:
             ending.ended.resolve(None)
+
+    def check_timeouts_now(self) -> Reply[None]:
+        """Resolves when the abort of all transactions that have timed out has begun."""
+        self._lane.do(self._abort_timed_out())
+        return self._lane.drained()
 
     def _check_timeouts(self) -> None:
         self._lane.do(self._abort_timed_out())

@@ -48,7 +48,7 @@ def described(transactional_id: str, transaction: Transaction | None) -> Describ
 
 
 def transaction_filter(
-    request: ListTransactionsRequest, now_ms: int
+    request: ListTransactionsRequest, age_ms: Callable[[int], int]
 ) -> tuple[Callable[[Transaction], bool], list[str]]:
     """Whether a transaction passes the filters of the request but its pattern, and the states that do not exist."""
     states = {STATES[name] for name in request.state_filters if name in STATES}
@@ -60,7 +60,7 @@ def transaction_filter(
             (not producer_ids or transaction.producer_id in producer_ids)
             and (not request.state_filters or transaction.state in states)
             # As in Kafka, an id without a transaction has a start time of -1, and so a long duration.
-            and (duration_ms < 0 or now_ms - transaction.start_ms > duration_ms)
+            and (duration_ms < 0 or age_ms(transaction.start_ms) > duration_ms)
         )
 
     return matches, unknown

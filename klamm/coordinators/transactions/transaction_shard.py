@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition
     from klamm.coordinators.runtime.shard import Command
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
-    from klamm.runtime.clock import Clock
+    from klamm.runtime.runtime import KafkaClock
 
 log = logging.getLogger(__name__)
 
@@ -40,7 +41,7 @@ class ShardPorts(NamedTuple):
     """What the shards of one broker share."""
 
     settings: TransactionSettings
-    clock: Clock
+    clock: KafkaClock
     new_producer_id: Callable[[], int]
     """Raises KafkaError while no id is available."""
     transaction_version: Callable[[], int]
@@ -99,10 +100,10 @@ class TransactionShard:
 
     def clean_up(self) -> Iterator[CoordinatorRecord | None]:
         """Forget transactional ids that have been idle for transactional.id.expiration.ms."""
-        expired_ms = self._ports.clock.time_ms() - self._ports.settings.expiration_ms
+        age_ms, limit_ms = self._ports.clock.age_ms, self._ports.settings.expiration_ms
         for transactional_id in list(self.transactions):
             transaction = self.transactions.get(transactional_id)
-            if transaction is None or transaction.state not in _EXPIRABLE or transaction.update_ms > expired_ms:
+            if transaction is None or transaction.state not in _EXPIRABLE or age_ms(transaction.update_ms) < limit_ms:
                 yield None
             else:
                 yield CoordinatorRecord(TransactionLogKey(transactional_id=transactional_id), None)
@@ -135,10 +136,19 @@ class TransactionShard:
 
     def timed_out(self) -> list[str]:
         """The ids whose transactions are open for too long."""
-        now_ms, transactions = self._ports.clock.time_ms(), self.transactions
-        return [
-            transactional_id for transactional_id in self._open if _is_timed_out(transactions[transactional_id], now_ms)
-        ]
+        return [transactional_id for transactional_id in self._open if self.left_ms(transactional_id) < 0]
+
+    @property
+    def open_ids(self) -> list[str]:
+        """The ids with an ongoing transaction."""
+        return list(self._open)
+
+    def left_ms(self, transactional_id: str) -> float:
+        """The time until an open transaction times out. With two-phase commit never: another system decides."""
+        transaction = self.transactions[transactional_id]
+        if transaction.timeout_ms == NO_TIMEOUT_MS:
+            return math.inf
+        return transaction.timeout_ms - self._ports.clock.age_ms(transaction.start_ms)
 
     # -- commands
 
@@ -189,7 +199,7 @@ class TransactionShard:
     def abort_timed_out(self, transactional_id: str) -> Decision[None, Entry]:
         """Abort a transaction of `timed_out`."""
         old = self.transactions.get(transactional_id)
-        if old is None or old.state is not State.ONGOING or not _is_timed_out(old, self._ports.clock.time_ms()):
+        if old is None or old.state is not State.ONGOING or self.left_ms(transactional_id) >= 0:
             return Decision(None)
         log.info("aborting the transaction of transactional id %s: open for %d ms", transactional_id, old.timeout_ms)
         return self.abort(transactional_id)
@@ -242,8 +252,3 @@ class TransactionShard:
         ending = Ending(transactional_id, transaction, self._partition.leader_epoch)
         self._endings[transactional_id] = ending
         self._ports.markers.begin(ending)
-
-
-def _is_timed_out(transaction: Transaction, now_ms: int) -> bool:
-    """A transaction of a two-phase commit has no timeout: its decision is another system's."""
-    return transaction.timeout_ms != NO_TIMEOUT_MS and transaction.start_ms + transaction.timeout_ms < now_ms

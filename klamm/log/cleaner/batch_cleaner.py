@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from klamm.log.cleaner.offset_map import OffsetMap
     from klamm.log.cleaner.txns import CleanedTransactions
     from klamm.log.segment.segment_file import BatchHeader
+    from klamm.runtime.advances import Advances
 
 _PREFIX: Final = struct.Struct(">qiibI")
 _CHECKED: Final = struct.Struct(">hiqqqhii")
@@ -105,6 +106,7 @@ class BatchCleaner:
         upper_bound_offset: int,
         delete_retention_ms: int,
         now_ms: int,
+        advances: Advances,
         stats: CleaningStats,
     ) -> None:
         self._lookup = offset_map.lookup
@@ -114,7 +116,8 @@ class BatchCleaner:
         self._first_dirty_offset = first_dirty_offset
         self._last_offset = upper_bound_offset - 1
         self._new_horizon_ms = now_ms + delete_retention_ms
-        self._now_ms = now_ms
+        self._delete_retention_ms = delete_retention_ms
+        self._now_ms, self._advances = now_ms, advances
         self._stats = stats
         self.keeps_legacy_tombstones = True
         """Whether tombstones of formats 0 and 1, which have no horizon, are too young to be removed."""
@@ -176,7 +179,8 @@ class BatchCleaner:
         elif attributes & TRANSACTIONAL:
             may_go = self.transactions.is_aborted(header[9], last_offset)
         horizon_ms = header[7] if attributes & DELETE_HORIZON else None
-        drops_all = may_go and (not is_control or (horizon_ms is not None and horizon_ms <= self._now_ms))
+        is_over = horizon_ms is not None and self._has_passed(horizon_ms)
+        drops_all = may_go and (not is_control or is_over)
         stays_empty = last_offset == self._last_offset or (
             header[9] in self._producers and self._is_last_of_producer(header)
         )
@@ -192,12 +196,13 @@ class BatchCleaner:
         if is_control:
             kept = kept_records(body, start, end, count, base_offset, _everything, -1, True)
         else:
-            keeps_tombstones = horizon_ms is None or self._now_ms < horizon_ms
-            kept = kept_records(
-                body, start, end, count, base_offset, self._lookup, self._latest_offset, keeps_tombstones
-            )
+            kept = kept_records(body, start, end, count, base_offset, self._lookup, self._latest_offset, not is_over)
             stats.invalid_messages += kept.keyless
         return self._stands_for(header, body, kept, horizon_ms, stays_empty, is_control and may_go)
+
+    def _has_passed(self, horizon_ms: int) -> bool:
+        """The advances count that were made since the pass that set the horizon."""
+        return horizon_ms <= self._now_ms + self._advances.added_ms(horizon_ms - self._delete_retention_ms)
 
     def _stands_for(
         self,

@@ -39,6 +39,12 @@ class Candidates:
         self._due: deque[tuple[TopicPartition, PartitionLog]] = deque()
         """Found by the last check of all logs, the dirtiest first."""
         self._checked_ms = -INT64_MAX
+        self.ordered: dict[TopicPartition, int] = {}
+        """Logs that get a pass whatever their ratio, with the offset from which they count as dirty."""
+
+    def check_again(self) -> None:
+        """Check all logs before the next one is chosen."""
+        self._checked_ms = -INT64_MAX
 
     def is_cleanable(self, key: TopicPartition, log: PartitionLog) -> bool:
         """Whether a log is compacted, on this node, and not excluded."""
@@ -52,6 +58,9 @@ class Candidates:
 
         Like Kafka, but checks all logs once per backoff time, and not for every log that is cleaned.
         """
+        for key in list(self.ordered):
+            if (ordered := self._ordered(key, now_ms)) is not None:
+                return ordered
         if not self._due or not 0 <= now_ms - self._checked_ms < backoff_ms:
             yield from self._find_due(now_ms)
         while self._due:
@@ -59,6 +68,21 @@ class Candidates:
             if self.is_cleanable(key, log) and (dirt := self._synced_dirt(key, log, now_ms)) is not None:
                 return key, log, dirt
             yield
+        return None
+
+    def _ordered(self, key: TopicPartition, now_ms: int) -> tuple[TopicPartition, PartitionLog, Dirtiness] | None:
+        """The pass that was ordered, if it can begin. The order ends if there is nothing to clean."""
+        if key in self._in_progress:
+            return None
+        log = self._log_dirs.logs.get(key)
+        if log is not None and self.is_cleanable(key, log):
+            dirt = self._dirtiness(key, log, now_ms)
+            if dirt is not None and dirt.cleanable_bytes:
+                if log.synced_offset >= dirt.upper_bound_offset:
+                    return key, log, dirt
+                log.flush()
+                return None
+        del self.ordered[key]
         return None
 
     def _find_due(self, now_ms: int) -> Iterator[None]:
@@ -87,7 +111,7 @@ class Candidates:
         Otherwise a crash could lose the newer record of a key whose older record was just removed.
         """
         dirt = self._dirtiness(key, log, now_ms)
-        if dirt is None or not is_due(log, dirt):
+        if dirt is None or not is_due(log, dirt) or key in self.ordered:
             return None
         if log.synced_offset >= dirt.upper_bound_offset:
             return dirt
@@ -102,7 +126,7 @@ class Candidates:
         if log.log_dir.failure is not None:
             return None
         try:
-            return dirtiness(log, self._offsets.get(key), now_ms, end_offset=end_offset)
+            return dirtiness(log, self.ordered.get(key, self._offsets.get(key)), now_ms, end_offset=end_offset)
         except OSError as error:
             log.log_dir.fail(error)
         except Exception as error:
@@ -119,6 +143,7 @@ class Candidates:
 
     def forget(self, key: TopicPartition) -> None:
         """A partition is being deleted."""
+        self.ordered.pop(key, None)
         if self.uncleanable.pop(key, None) is not None:
             self._count_uncleanable()
 

@@ -94,6 +94,7 @@ class Pass:
                 upper_bound_offset=plan.upper_bound_offset,
                 delete_retention_ms=plan.delete_retention_ms,
                 now_ms=plan.now_ms,
+                advances=plan.advances,
                 stats=stats,
             )
             legacy_horizon_ms = self._legacy_horizon_ms()

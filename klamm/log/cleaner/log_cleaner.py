@@ -63,7 +63,12 @@ class Worker:
         self.map = OffsetMap(settings.map_bytes, settings.load_factor)
         self.cleaning: Cleaning | None = None
         self.timer: Timer | None = None
+        """The end of its rest."""
         self.is_stopped = False
+        self.is_woken = False
+        """It must check the logs again before it rests."""
+        self.has_caught_up = False
+        """It has found nothing to do since it was woken."""
 
     def stop(self) -> None:
         """Abort the running pass, and start no other."""
@@ -241,21 +246,56 @@ class LogCleaner:
             if worker.cleaning is not None and worker.cleaning.key == key:
                 worker.cleaning.is_aborted = True
 
+    # -- controls --
+
+    @property
+    def has_threads(self) -> bool:
+        return any(not worker.is_stopped for worker in self._workers)
+
+    def wake(self) -> None:
+        """Check all logs now, without the backoff."""
+        for worker in self._workers:
+            worker.is_woken, worker.has_caught_up = True, False
+            if worker.timer is not None and not worker.is_stopped:
+                worker.timer.cancel()
+                self._rest(worker, 0)
+
+    @property
+    def has_caught_up(self) -> bool:
+        """Whether all has been done that was due at the last `wake`."""
+        return all(worker.has_caught_up or worker.is_stopped for worker in self._workers)
+
+    def order(self, key: TopicPartition) -> None:
+        """Clean the sealed segments of a log from its start, whatever its dirty ratio."""
+        if key not in self._candidates.ordered:
+            self._abort(key)
+            self._candidates.ordered[key] = 0
+        self.wake()
+
+    def is_ordered(self, key: TopicPartition) -> bool:
+        """Whether the pass of `order` has not ended."""
+        return key in self._candidates.ordered
+
     # -- rounds --
 
     def _rest(self, worker: Worker, delay_ms: float) -> None:
-        worker.timer = self._kafka_clock.call_later(delay_ms, lambda: self._round(worker))
+        worker.timer = self._kafka_clock.call_later(0 if worker.is_woken else delay_ms, lambda: self._round(worker))
 
     def _round(self, worker: Worker) -> None:
         """Start a pass over the dirtiest log; if no log is dirty, wait for `log.cleaner.backoff.ms`."""
-        worker.lane.do(self._guarded(self._look(worker)))
+        worker.timer = None
+        if worker.is_woken:
+            worker.is_woken, self._swept_ms = False, -INT64_MAX
+            self._candidates.check_again()
+        worker.lane.do(self._guarded(worker, self._look(worker)))
 
-    def _guarded(self, work: Iterator[None]) -> Iterator[None]:
+    def _guarded(self, worker: Worker, work: Iterator[None]) -> Iterator[None]:
         try:
             yield from work
         except Exception:
             _logger.exception("a log cleaner thread has failed; changing a log.cleaner setting starts a new one")
             self.metrics.dead_thread_count += 1
+            worker.is_stopped = True
 
     def _look(self, worker: Worker) -> Iterator[None]:
         dirtiest = yield from self._candidates.dirtiest(self._kafka_clock.time_ms(), self.settings.backoff_ms)
@@ -265,6 +305,7 @@ class LogCleaner:
         yield from self._delete_old_segments()
         if worker.child is not None:
             worker.child.close()
+        worker.has_caught_up = not worker.is_woken
         self._rest(worker, self.settings.backoff_ms)
 
     def _delete_old_segments(self) -> Iterator[None]:
@@ -405,7 +446,7 @@ class LogCleaner:
             if log.config.is_compact and self._is_current(cleaning):
                 self._delete_of(log, self._kafka_clock.time_ms())
             worker.lane.do(
-                self._guarded(self._after_pass(worker, self.settings.backoff_ms if error is not None else 0))
+                self._guarded(worker, self._after_pass(worker, self.settings.backoff_ms if error is not None else 0))
             )
 
     def _after_pass(self, worker: Worker, delay_ms: float) -> Iterator[None]:
@@ -415,6 +456,8 @@ class LogCleaner:
     def _succeeded(self, cleaning: Cleaning) -> None:
         key, log, run = cleaning.key, cleaning.log, cleaning.run
         self.offsets[key] = run.end_offset
+        if self._candidates.ordered.pop(key, None) is not None and run.end_offset < cleaning.dirt.upper_bound_offset:
+            self._candidates.ordered[key] = run.end_offset  # the map was full
         self.metrics.ran(run.stats)
         name = f"{key[0]}-{key[1]}"
         first = cleaning.dirt.first_dirty_offset

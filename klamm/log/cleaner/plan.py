@@ -7,14 +7,17 @@ offset, or one with records younger than `min.compaction.lag.ms`.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from itertools import pairwise
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from klamm.log.cleaner.batch_cleaner import LastRecord
 from klamm.log.log_config import INT64_MAX
+from klamm.runtime.advances import Advances
 
 if TYPE_CHECKING:
     from klamm.log.partition.partition_log import PartitionLog
+    from klamm.log.segment.segment import LogSegment
     from klamm.log.segment.txn_index import AbortedTxn
 
 _INT32_MAX: Final = (1 << 31) - 1
@@ -66,6 +69,7 @@ class CleaningPlan(NamedTuple):
     index_interval_bytes: int
     delete_retention_ms: int
     now_ms: int
+    advances: Advances = Advances()
 
 
 class Dirtiness(NamedTuple):
@@ -98,9 +102,8 @@ def dirtiness(
     dirty = segments[first_index:-1]
     uncleanable = min(log.last_stable_offset, active.base_offset, end_offset)
     if config.min_compaction_lag_ms > 0:
-        youngest = now_ms - config.min_compaction_lag_ms
         for segment in dirty:
-            if segment.largest_timestamp > youngest:
+            if log.age_ms(segment, now_ms) < config.min_compaction_lag_ms:
                 uncleanable = min(uncleanable, segment.base_offset)
                 break
     upper_bound = log.segments.floor(max(first_dirty, uncleanable)).base_offset
@@ -112,9 +115,22 @@ def dirtiness(
     clean_until = now_ms - max(config.max_compaction_lag_ms, 0)
     delay_ms = 0
     if clean_until > 0:
-        oldest = min([s.first_timestamp for s in dirty if s.first_timestamp > 0], default=clean_until)
+        oldest = min([_first_ms(log, s) for s in dirty if s.first_timestamp > 0], default=clean_until)
         delay_ms = max(clean_until - oldest, 0)
     return Dirtiness(first_dirty, upper_bound, clean_bytes, cleanable_bytes, delay_ms)
+
+
+def _first_ms(log: PartitionLog, segment: LogSegment) -> int:
+    return segment.first_timestamp - log.added_ms(segment.base_offset)
+
+
+def lag_delays_ms(log: PartitionLog, checkpoint: int, now_ms: int) -> Iterator[int]:
+    """The times until dirty segments reach the minimum or maximum lag, which may make a pass due. Raises OSError."""
+    config = log.config
+    for segment, following in pairwise(log.segments):
+        if following.base_offset > checkpoint and segment.size:
+            yield config.min_compaction_lag_ms - log.age_ms(segment, now_ms)
+            yield config.max_compaction_lag_ms - (now_ms - _first_ms(log, segment))
 
 
 def is_due(log: PartitionLog, dirt: Dirtiness) -> bool:
@@ -127,7 +143,7 @@ def planning(log: PartitionLog, dirt: Dirtiness, now_ms: int) -> Callable[[], Cl
 
     It raises OSError, CorruptIndex.
     """
-    config, directory = log.config, log.directory
+    config, directory, advances = log.config, log.directory, log.log_dir.ages.advances
     there = [(segment.base_offset, segment.size) for segment in log.segments]
     sealed = [segment.txn_index.reader() for segment in log.segments if segment is not log.active_segment]
     growing = log.active_segment.txn_index.entries.copy()
@@ -151,6 +167,7 @@ def planning(log: PartitionLog, dirt: Dirtiness, now_ms: int) -> Callable[[], Cl
             index_interval_bytes=config.index_interval_bytes,
             delete_retention_ms=config.delete_retention_ms,
             now_ms=now_ms,
+            advances=advances,
         )
 
     return make

@@ -31,11 +31,12 @@ from klamm.log.partition import recovery
 from klamm.log.partition.partition_metadata import InconsistentTopicId
 from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Lane, do_at_once
+from klamm.runtime.steps import Lane, do_at_once, in_parts
 
 if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition
     from klamm.log.disk.disk import Disk
+    from klamm.log.disk.log_ages import LogAges
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.runtime.entropy import Entropy
     from klamm.runtime.io_thread import IoThread
@@ -495,9 +496,20 @@ class LogDirs(Directories):
 
     def remove_expired_producers(self, now_ms: int) -> None:
         """Every `producer.id.expiration.check.interval.ms` (10 min)."""
-        self._begin_round(
-            "producers", lambda log: log.producers.remove_expired(now_ms - log.log_dir.producer_id_expiration_ms)
-        )
+        self._begin_round("producers", lambda log: log.remove_expired_producers(now_ms))
+
+    def set_ages(self, ages: LogAges) -> Iterator[None]:
+        """Replace the ages that tests have added, in steps."""
+        for directory in self.directories:
+            directory.ages = ages
+        for logs in in_parts([*self.logs.values(), *self.futures.values()], _LOGS_PER_STEP):
+            for log in logs:
+                log.ages_changed()
+            yield
+
+    def rounds_done(self) -> Reply[None]:
+        """Resolves when the periodic work that has begun is done."""
+        return self._rounds.drained()
 
     def flush_due(self, now_ms: int) -> None:
         """Every `log.flush.scheduler.interval.ms` (by default never), for `flush.ms`."""

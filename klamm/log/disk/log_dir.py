@@ -20,6 +20,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import LockedError, is_busy
+from klamm.log.disk.log_ages import LogAges
 from klamm.runtime.reply import Reply
 from klamm.system.descriptors import is_short
 
@@ -85,6 +86,7 @@ class LogDir:
         self.on_recovery_point_lowered: Callable[[LogDir, bool], None] | None = None
         self.producer_id_expiration_ms = 86_400_000
         """Producers are forgotten when their last record is older than this."""
+        self.ages = LogAges()
         self._lock: Lock | None = None
         self._made: list[str] = []
         """The directory and those of its parents that `open` has created."""

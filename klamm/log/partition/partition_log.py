@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from klamm.log.disk.log_dir import LogDir
     from klamm.log.log_config import LogConfig
     from klamm.log.partition.epoch_checkpoint import LeaderEpochs
-    from klamm.log.producers.producer_entry import BatchMetadata
+    from klamm.log.producers.producer_entry import BatchMetadata, ProducerStateEntry
     from klamm.log.producers.producer_state import ProducerState
     from klamm.log.segment.segment_file import BatchHeader
     from klamm.log.segment.segments import Segments
@@ -715,6 +715,38 @@ class PartitionLog:
 
     # -- retention --
 
+    def added_ms(self, offset: int) -> int:
+        """By how much the record at `offset` is older than its timestamp shows: see `LogAges`."""
+        added_ms = 0
+        for leader_epoch, end_offset, span_ms in self.log_dir.ages.marks.get((self.topic_id, self.partition), ()):
+            # After a change of the leader, later records may have the offsets of truncated ones.
+            if offset < end_offset and not 0 <= self.epochs.end_offset_for(leader_epoch, self.next_offset)[1] <= offset:
+                added_ms += span_ms
+        return added_ms
+
+    def age_ms(self, segment: LogSegment, now_ms: int) -> int:
+        """The age of a segment's newest record. Raises OSError."""
+        age_ms = now_ms - segment.largest_timestamp
+        if self.log_dir.ages.marks:
+            is_active = segment is self.active_segment
+            age_ms += self.added_ms((self.next_offset if is_active else segment.next_offset()) - 1)
+        return age_ms
+
+    def ages_changed(self) -> None:
+        """The directory has other `ages`, which also count for `segment.ms`."""
+        segment = self.active_segment
+        segment.set_added_age(self.added_ms(segment.base_offset) if segment.size else 0)
+
+    def remove_expired_producers(self, now_ms: int) -> None:
+        """Forget the producers without a record for `producer.id.expiration.ms`."""
+        added_ms = self._added_to_producer if self.log_dir.ages.marks else None
+        self.producers.remove_expired(now_ms - self.log_dir.producer_id_expiration_ms, added_ms)
+
+    def _added_to_producer(self, entry: ProducerStateEntry) -> int:
+        if entry.rows and entry.batches[-1].timestamp == entry.last_timestamp:
+            return self.added_ms(entry.last_offset)
+        return self.log_dir.ages.advances.added_ms(entry.last_timestamp)  # that of a marker
+
     def delete_old_segments(self, now_ms: int) -> int:
         """Delete segments below the log start offset, and by `retention.bytes` and `retention.ms`; returns how many.
 
@@ -734,7 +766,7 @@ class PartitionLog:
 
             deleted += self._delete_while(is_excess)
         if config.is_delete and config.retention_ms >= 0:
-            deleted += self._delete_while(lambda segment, _: now_ms - segment.largest_timestamp > config.retention_ms)
+            deleted += self._delete_while(lambda segment, _: self.age_ms(segment, now_ms) > config.retention_ms)
         return deleted
 
     def _delete_while(self, is_old: Callable[[LogSegment, int], bool]) -> int:

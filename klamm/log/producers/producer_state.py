@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import struct
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from klamm.kproto import errors, records
@@ -323,11 +323,16 @@ class ProducerState:
                 if last < high_watermark:
                     del self._unreplicated[first]
 
-    def remove_expired(self, forget_before_ms: int) -> None:
-        """Forget expired producers, see `ProducerStateEntry.is_alive`."""
+    def remove_expired(
+        self, forget_before_ms: int, added_ms: Callable[[ProducerStateEntry], int] | None = None
+    ) -> None:
+        """Forget expired producers, see `ProducerStateEntry.is_alive`. `added_ms`: by how much each one is older."""
         self.producers = {
             entry[0]: entry for entry in self.producers.values() if entry[3] > forget_before_ms or entry[4] != NO_TXN
         }
+        if added_ms is not None:
+            entries = self.producers.values()
+            self.producers = {each[0]: each for each in entries if each.is_alive(forget_before_ms + added_ms(each))}
         self.verifications = {
             producer_id: found for producer_id, found in self.verifications.items() if found.begun_ms > forget_before_ms
         }

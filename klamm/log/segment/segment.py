@@ -48,6 +48,7 @@ class LogSegment(SegmentFile):
     """A segment with its indexes."""
 
     __slots__ = (
+        "_added_ms",
         "_end",
         "_max_timestamp",
         "_offset_index",
@@ -70,6 +71,8 @@ class LogSegment(SegmentFile):
         self.created_ms = created_ms
         self.is_index_full = False
         self.roll_jitter_ms = 0
+        """How much earlier than after `segment.ms` it is due."""
+        self._added_ms = 0
         self.index_interval_bytes = 4096
         self.index_bytes_max = 10_485_760
         self.bytes_since_index_entry = 0
@@ -138,6 +141,11 @@ class LogSegment(SegmentFile):
         first = self.rolling_timestamp if self.rolling_timestamp is not None else self.first_timestamp
         waited_ms = max_timestamp - first if first >= 0 else now_ms - self.created_ms
         return waited_ms > config.max_segment_ms - self.roll_jitter_ms
+
+    def set_added_age(self, added_ms: int) -> None:
+        """The first batch is so much older than its timestamp shows."""
+        self.roll_jitter_ms += added_ms - self._added_ms
+        self._added_ms = added_ms
 
     def seal(self) -> None:
         """End the appends. Adds the last time index entry, like Kafka at a roll and at a close."""

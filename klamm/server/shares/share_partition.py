@@ -284,6 +284,15 @@ class SharePartition:
 
     # -- locks
 
+    def age_locks(self, by_ms: int) -> None:
+        """Make all locks end earlier, and release those that are over."""
+        if self._delivery is not None and self.failure is None:
+            for span in self._delivery.spans:
+                span.deadline_ms -= by_ms
+            if self._timer is not None:
+                self._timer.cancel()
+            self._expire()
+
     def _expire_later(self) -> None:
         """Set the timer for the next lock that ends."""
         assert self._delivery is not None

@@ -34,6 +34,10 @@ class SharePartitions:
         self._dead_letters = DeadLetters(broker)
         self.sessions = ShareSessions(broker.config.int("group.share.max.share.sessions"))
 
+    @property
+    def partitions(self) -> list[SharePartition]:
+        return list(self._by_key.values())
+
     def settings(self, group_id: str) -> ShareGroupSettings:
         """The current settings of a group."""
         return self._settings.of(self._broker.replicas.image or EMPTY, group_id)

@@ -192,6 +192,7 @@ def test_the_child_exits_with_its_parent(tmp_path: Path) -> None:
 import subprocess
 from klamm.log.cleaner.child import CleanerChild
 from klamm.log.cleaner.plan import CleanerSettings, CleaningPlan, PlannedSegment
+from klamm.runtime.advances import Advances
 
 class Printed(subprocess.Popen):
     def __init__(self, command, **kwargs):

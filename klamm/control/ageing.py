@@ -1,0 +1,282 @@
+"""The control `advance`: what exists now becomes older, while time keeps running.
+
+No clock moves, and nothing is stored. Timers of groups and share locks become due earlier. For all that is stored with
+a time, brokers get a table of the advances (`LogAges`), also when they start again.
+
+One deadline can start the next: the offsets of a group begin to expire when its last session ends. So the span is
+added in steps from deadline to deadline, and after each one the brokers do their periodic work.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.control import sessions
+from klamm.control.arguments import Milliseconds
+from klamm.control.errors import NotYet
+from klamm.control.inside import Inside
+from klamm.control.order import Order
+from klamm.control.presence import MemberKey
+from klamm.control.replicas import PartitionKey, Position, await_followers, positions
+from klamm.log.cleaner.log_cleaner import LogCleaner
+from klamm.log.cleaner.plan import lag_delays_ms
+from klamm.log.disk.log_ages import LogAges, Mark
+from klamm.log.log_config import INT64_MAX
+from klamm.log.machine import Decision
+from klamm.runtime.steps import Pace, Work, waited
+from klamm.server.periodic_work import expire_producers
+from klamm.server.topic_listing import INTERNAL_TOPICS
+
+if TYPE_CHECKING:
+    from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
+    from klamm.server.broker import Broker
+
+_STEP_MIN_MS: Final = 100
+_STEP_MIN_SHARE: Final = 0.05
+"""Of the time that a call has added so far. Close deadlines share a step, which limits the number of steps."""
+
+_Transaction = tuple[str, int]
+"""A transactional id, and the start time of its transaction."""
+
+
+class Aged:
+    """What has been added to the age of a cluster."""
+
+    ages = LogAges()
+
+
+async def advance(order: Order, *, by: Milliseconds) -> dict[str, Any]:
+    await order.require_all_brokers()
+    await order.until(partial(_check_leaders, order))
+    await _next_millisecond(order)  # brokers notice the connections that clients have just closed
+    await order.until(lambda: order.on_brokers(sessions.check_known, by))
+    begun_ms, members, logs = order.cluster.clock.time_ms(), await _members(order), await positions(order)
+    aborted: set[_Transaction] = set()
+    added_ms = 0
+    try:
+        await _add(order, 0, aborted)  # a pass of the cleaner that is due now starts the retention of tombstones
+        await order.on_brokers(_age_locks, by)
+        while added_ms < by:
+            next_ms = min(await order.until(lambda: order.on_brokers(_next_deadline_ms, begun_ms)))
+            step_ms = math.ceil(min(by - added_ms, max(next_ms + 1, _STEP_MIN_MS, added_ms * _STEP_MIN_SHARE)))
+            added_ms += step_ms
+            await _add(order, step_ms, aborted)
+        logs_after, members_after = await positions(order), await _members(order)
+        await await_followers(order, logs_after)
+    except TimeoutError:
+        order.waits_for(f"{order.missing and order.missing.reason}; it has added {added_ms} of {by} ms")
+        raise
+    return {
+        "expired_members": sum(not is_alive and key not in members_after for key, is_alive in members.items()),
+        "kept_members": sum(key in members_after for key in members),
+        "aborted_transactions": len(aborted),
+        "deleted_records": sum(
+            logs_after[key].start_offset - log.start_offset
+            for key, log in logs.items()
+            if key in logs_after and log.topic not in INTERNAL_TOPICS
+        ),
+    }
+
+
+async def set_ages(order: Order, ages: LogAges) -> None:
+    """Replace the ages of stored state in all brokers."""
+    _remember(order, ages)
+    await order.until(lambda: order.on_brokers(_age, ages, 0))
+
+
+def _remember(order: Order, ages: LogAges) -> None:
+    cluster = order.cluster
+    cluster.kept(Aged).ages = ages
+    cluster.repeated["ages"] = _resume, (ages,)
+    cluster.on_reset["ages"] = partial(set_ages, ages=LogAges())
+
+
+async def _check_leaders(order: Order) -> None:
+    """The successors of a broker that has just been killed take over within moments, and get its state's age."""
+    await order.settle()
+    voters = [node for node in order.cluster.nodes.values() if "controller" in node.serving.roles]
+    has_quorum = 2 * sum(node.is_ready for node in voters) > len(voters)
+    down = [node_id for node_id, node in order.cluster.nodes.items() if has_quorum and not node.is_ready]
+    await order.on_brokers(_check_loaded, down)
+
+
+async def _next_millisecond(order: Order) -> int:
+    """Returns a wall time that separates all that has happened from all that will."""
+    clock = order.cluster.clock
+    time_ms = clock.time_ms()
+
+    async def check() -> None:
+        if clock.time_ms() == time_ms:
+            raise NotYet("the clock stands still")
+
+    await order.until(check)
+    return time_ms
+
+
+async def _members(order: Order) -> dict[MemberKey, bool]:
+    found = await order.until(lambda: order.on_brokers(sessions.members))
+    return {key: is_alive for of_broker in found for key, is_alive in of_broker.items()}
+
+
+async def _add(order: Order, step_ms: int, aborted: set[_Transaction]) -> None:
+    """One step, with all its effects. Adds the transactions that have timed out to `aborted`."""
+    ages = order.cluster.kept(Aged).ages
+    if step_ms:
+        epochs, leaders = await order.until(lambda: order.on_any(_leader_epochs)), await positions(order)
+        advances = ages.advances.with_another(await _next_millisecond(order), step_ms)
+        ages = LogAges(advances, _marks(ages, epochs, leaders, step_ms))
+        _remember(order, ages)
+    for timed_out in await order.until(lambda: order.on_brokers(_age, ages, step_ms)):
+        aborted.update(timed_out)
+    await order.until(lambda: order.on_brokers(_expire, {name for name, _ in aborted}))
+    await await_followers(order, await positions(order))  # only records below the high watermark are removed
+    await order.until(lambda: order.on_brokers(_clean_logs))
+    await order.until(lambda: order.on_brokers(_check_compacted))
+
+
+def _marks(
+    ages: LogAges, epochs: Mapping[PartitionKey, int], leaders: Mapping[PartitionKey, Position], step_ms: int
+) -> dict[tuple[bytes | None, int], tuple[Mark, ...]]:
+    """The marks with one more for each log. One without a running leader ends where its next leader begins."""
+    marks: dict[tuple[bytes | None, int], tuple[Mark, ...]] = {}
+    for key, epoch in epochs.items():
+        leader, before = leaders.get(key), ages.marks.get(key, ())
+        end = (epoch, INT64_MAX) if leader is None else (leader.leader_epoch, leader.next_offset)
+        if before and before[-1][:2] == end:
+            marks[key] = (*before[:-1], Mark(*end, before[-1].span_ms + step_ms))
+        elif end[1]:
+            marks[key] = (*before, Mark(*end, step_ms))
+    return marks
+
+
+# -- inside a broker --
+
+
+def _runtimes(broker: Broker) -> list[CoordinatorRuntime[Any]]:
+    runtimes: list[CoordinatorRuntime[Any]] = [broker.groups.runtime]
+    if broker.has_transactions:
+        runtimes.append(broker.transactions.runtime)
+    if broker.has_share_coordinator:
+        runtimes.append(broker.share_coordinator.runtime)
+    return runtimes
+
+
+def cleaner_of(broker: Broker) -> LogCleaner:
+    cleaner = broker.log_dirs.cleaner
+    assert isinstance(cleaner, LogCleaner)
+    return cleaner
+
+
+def _check_loaded(inside: Inside, down: Collection[int]) -> Work[None]:
+    yield
+    broker = inside.broker
+    for node_id, registration in broker.metadata.image.cluster.brokers.items():
+        if node_id in down and not registration.fenced:
+            raise NotYet(f"the controller has not noticed that broker {node_id} is down")
+    if any(runtime.is_loading for runtime in _runtimes(broker)):
+        raise NotYet(f"broker {broker.node_id} is loading its groups or transactions")
+
+
+def _leader_epochs(inside: Inside) -> Work[dict[PartitionKey, int]]:
+    yield
+    topics = inside.broker.metadata.image.topics.by_id.values()
+    return {(each.topic_id, index): row.leader_epoch for each in topics for index, row in each.partitions.items()}
+
+
+def _next_deadline_ms(inside: Inside, begun_ms: int) -> Work[float]:
+    """The time until something happens that starts another deadline. Transactions from after `begun_ms` are ignored."""
+    broker = inside.broker
+    first_ms = yield from sessions.next_deadline_ms(inside)
+    for shard in broker.transactions.runtime.shards if broker.has_transactions else ():
+        names = [name for name in shard.open_ids if shard.transactions[name].start_ms <= begun_ms]
+        first_ms = min((first_ms, *(left_ms for name in names if (left_ms := shard.left_ms(name)) >= 0)))
+    cleaner, pace = cleaner_of(broker), Pace()
+    for key, log in list(broker.log_dirs.logs.items()):
+        if log.config.is_compact and broker.log_dirs.logs.get(key) is log:
+            delays_ms = lag_delays_ms(log, cleaner.offsets.get(key, 0), broker.kafka_clock.time_ms())
+            first_ms = min((first_ms, *(delay_ms for delay_ms in delays_ms if delay_ms > 0)))
+        if pace.is_over():
+            yield
+    return first_ms
+
+
+def _age_locks(inside: Inside, by_ms: int) -> Work[None]:
+    """In one step: a member gets the released records at once, and would lose them with the next."""
+    for partition in inside.broker.shares.partitions if inside.broker.has_shares else ():
+        partition.age_locks(by_ms)
+        yield
+
+
+def _age(inside: Inside, ages: LogAges, step_ms: int) -> Work[list[_Transaction]]:
+    """Take over the ages, once. Returns the transactions that have timed out with them."""
+    broker = inside.broker
+    clock = broker.runtime.kafka_clock
+    is_new, clock.advances = clock.advances != ages.advances, ages.advances
+    shards = broker.transactions.runtime.shards if broker.has_transactions else ()
+    timed_out = [(name, shard.transactions[name].start_ms) for shard in shards for name in shard.timed_out()]
+    if is_new:
+        yield from broker.log_dirs.set_ages(ages)
+    if is_new and step_ms:
+        yield from sessions.age(inside, step_ms)
+    return timed_out
+
+
+def _resume(inside: Inside, ages: LogAges) -> Work[None]:
+    """In a broker that has started again. Sessions and locks have begun anew, as in Kafka."""
+    yield from _age(inside, ages, 0)
+    yield from _clean_up(inside.broker)
+    yield from _clean_logs(inside)
+
+
+def _clean_up(broker: Broker) -> Work[None]:
+    for runtime in _runtimes(broker):
+        yield runtime.clean_up_now()
+    if broker.has_transactions:
+        yield broker.transactions.check_timeouts_now()
+
+
+def _expire(inside: Inside, aborted: Collection[str]) -> Work[None]:
+    """Remove the state of coordinators whose time is over. Raises NotYet or KafkaError until that is committed."""
+    broker = inside.broker
+    sessions.check_fired(inside)
+    yield from _clean_up(broker)
+    for runtime in _runtimes(broker):
+        for active in runtime.active:
+            yield from waited(active.driver.execute(lambda: Decision(None)))
+    topics = broker.metadata.image.topics.by_name
+    for shard in broker.transactions.runtime.shards if broker.has_transactions else ():
+        for name in aborted:
+            if name in shard.transactions and shard.transactions[name].is_ending:
+                ending = shard.ending(name)
+                # A partition without a leader gets its marker when it has one.
+                if (
+                    ending is None
+                    or not ending.remaining
+                    or any(
+                        topic not in topics or topics[topic].partitions[index].leader >= 0
+                        for topic, index in ending.remaining
+                    )
+                ):
+                    raise NotYet(f"the transaction of {name} has timed out, but lacks its markers")
+
+
+def _clean_logs(inside: Inside) -> Work[None]:
+    """Apply retention, remove expired producers, and wake the cleaner."""
+    broker, log_dirs = inside.broker, inside.broker.log_dirs
+    yield log_dirs.rounds_done()  # no round begins while one of its kind is running
+    log_dirs.check_retention(broker.kafka_clock.time_ms())
+    expire_producers(broker)
+    yield log_dirs.rounds_done()
+    for key, log in list(log_dirs.logs.items()):
+        if log.config.is_compact and log.synced_offset < log.active_segment.base_offset and log_dirs.get(*key) is log:
+            yield log.flush()  # the cleaner leaves segments that are not synced
+    cleaner_of(broker).wake()
+
+
+def _check_compacted(inside: Inside) -> Work[None]:
+    yield
+    if not cleaner_of(inside.broker).has_caught_up:
+        raise NotYet(f"broker {inside.broker.node_id} is compacting logs")

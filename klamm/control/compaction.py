@@ -1,0 +1,115 @@
+"""The control `compact`: each replica rolls its log, and its cleaner makes one pass over all of it.
+
+The pass follows the usual rules but for the dirty ratio: see `klamm/log/cleaner/plan.py`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.control.ageing import cleaner_of
+from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
+from klamm.control.inside import Inside
+from klamm.control.order import Order
+from klamm.control.replicas import await_followers, positions
+from klamm.kproto.records import batches
+from klamm.runtime.steps import Work
+
+if TYPE_CHECKING:
+    from klamm.log.partition.partition_log import PartitionLog
+
+_READ_BYTES: Final = 65536
+
+
+async def compact(order: Order, *, topic: str) -> dict[str, Any]:
+    await order.require_all_brokers()
+    await order.settle()
+    count = max(await order.on_brokers(_check_topic, topic))
+
+    async def committed_ends() -> dict[int, int]:
+        leaders = await positions(order, topic)
+        if missing := set(range(count)) - {index for _, index in leaders}:
+            raise NotYet(f"{topic}-{min(missing)} has no leader")
+        await await_followers(order, leaders)
+        return {index: leader.high_watermark for (_, index), leader in leaders.items()}
+
+    async def led_counts() -> dict[int, int]:
+        found = await order.until(lambda: order.on_brokers(_count, topic, ends))
+        return {index: number for of_broker in found for index, number in of_broker.items()}
+
+    ends = await order.until(committed_ends)
+    before = await led_counts()
+    await order.until(lambda: order.on_brokers(_roll, topic))
+    await order.until(lambda: order.on_brokers(_order_passes, topic))
+    await order.until(lambda: order.on_brokers(_check_done, topic))
+    after = await led_counts()
+    return {"removed_records": sum(max(before[index] - after[index], 0) for index in before.keys() & after.keys())}
+
+
+# -- inside a broker --
+
+
+def _check_topic(inside: Inside, topic: str) -> Work[int]:
+    """Returns the number of its partitions."""
+    yield
+    broker, image = inside.broker, inside.broker.metadata.image
+    if topic not in image.topics.by_name:
+        raise ControlError(NOT_FOUND, f"topic {topic} does not exist")
+    if not broker.settings.log_config(image, topic).is_compact:
+        raise ControlError(CONFLICT, f"topic {topic} is not compacted: its cleanup.policy does not contain compact")
+    if not cleaner_of(broker).has_threads:
+        message = f"broker {broker.node_id} has no log cleaner: see log.cleaner.enable and log.cleaner.threads"
+        raise ControlError(CONFLICT, message)
+    return len(image.topics.by_name[topic].partitions)
+
+
+def _logs(inside: Inside, topic: str) -> list[PartitionLog]:
+    return [log for (name, _), log in inside.broker.log_dirs.logs.items() if name == topic]
+
+
+def _count(inside: Inside, topic: str, ends: Mapping[int, int]) -> Work[dict[int, int]]:
+    """The number of records below the ends, without markers, in each partition that this broker leads."""
+    counts = {}
+    for log in _logs(inside, topic):
+        if inside.broker.replicas.leads(topic, log.partition) and log.partition in ends:
+            offset = counts[log.partition] = 0
+            while (offset := max(offset, log.log_start_offset)) < ends[log.partition] and (
+                data := log.read(offset, _READ_BYTES, max_offset=log.log_end_offset, copied=True).data
+            ):
+                for batch in batches(data):
+                    if not batch.is_control and batch.base_offset < ends[log.partition]:
+                        counts[log.partition] += batch.count
+                    offset = batch.next_offset
+                yield
+    return counts
+
+
+def _roll(inside: Inside, topic: str) -> Work[None]:
+    for log in _logs(inside, topic):
+        if log.active_segment.size and inside.broker.log_dirs.get(topic, log.partition) is log:
+            log.roll()
+            yield log.flush()
+
+
+def _order_passes(inside: Inside, topic: str) -> Work[None]:
+    """A segment with one record that is not committed could not be cleaned."""
+    yield
+    broker, logs = inside.broker, _logs(inside, topic)
+    for log in logs:
+        if log.high_watermark < log.active_segment.base_offset:
+            raise NotYet(f"broker {broker.node_id} has records of {topic}-{log.partition} that are not committed")
+    for log in logs:
+        cleaner_of(broker).order((topic, log.partition))
+
+
+def _check_done(inside: Inside, topic: str) -> Work[None]:
+    yield
+    broker, cleaner = inside.broker, cleaner_of(inside.broker)
+    for log in _logs(inside, topic):
+        key = topic, log.partition
+        if key in cleaner.uncleanable:
+            raise ControlError(CONFLICT, f"broker {broker.node_id} cannot compact {topic}-{key[1]}: see its log")
+        if cleaner.is_ordered(key):
+            cleaner.wake()  # it rests after a pass that could not begin or was aborted
+            raise NotYet(f"broker {broker.node_id} is compacting {topic}-{key[1]}")

@@ -1,0 +1,63 @@
+"""Where the logs of leaders begin and end, and the wait for their followers."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from klamm.control.errors import NotYet
+from klamm.control.inside import Inside
+from klamm.control.order import Order
+from klamm.runtime.steps import Pace, Work
+
+PartitionKey = tuple[bytes, int]
+"""A topic id and a partition."""
+
+
+class Position(NamedTuple):
+    """The log of a leader."""
+
+    topic: str
+    leader_epoch: int
+    start_offset: int
+    high_watermark: int
+    next_offset: int
+
+
+async def positions(order: Order, topic: str | None = None) -> dict[PartitionKey, Position]:
+    """Those of the partitions that running brokers lead, in one topic or in all."""
+    rows = [row for of_broker in await order.until(lambda: order.on_brokers(_led, topic)) for row in of_broker]
+    return dict(sorted(rows, key=lambda row: row[1].leader_epoch))
+
+
+async def await_followers(order: Order, leaders: Mapping[PartitionKey, Position]) -> None:
+    """Wait until in-sync followers know the start offsets and high watermarks of their leaders."""
+    await order.until(lambda: order.on_brokers(_check_followers, leaders))
+
+
+def _led(inside: Inside, topic: str | None) -> Work[list[tuple[PartitionKey, Position]]]:
+    rows, pace = [], Pace(200)
+    for led in list(inside.broker.replicas):
+        if topic in (None, led.topic):
+            offsets = led.log.log_start_offset, led.log.high_watermark, led.log.next_offset
+            rows.append(((led.topic_id, led.index), Position(led.topic, led.leader_epoch, *offsets)))
+        if pace.is_over():
+            yield
+    return rows
+
+
+def _check_followers(inside: Inside, leaders: Mapping[PartitionKey, Position]) -> Work[None]:
+    broker, pace = inside.broker, Pace(200)
+    for followed in broker.replicas.followed:
+        leader, log = leaders.get((followed.topic_id, followed.index)), followed.log
+        topic = broker.metadata.image.topics.by_id.get(followed.topic_id)
+        if (
+            leader is not None
+            and topic is not None
+            and followed.leader_epoch == leader.leader_epoch
+            and broker.node_id in topic.partitions[followed.index].isr
+            and (log.high_watermark < leader.high_watermark or log.log_start_offset < leader.start_offset)
+        ):
+            raise NotYet(f"broker {broker.node_id} lags behind the leader of {followed.topic}-{followed.index}")
+        if pace.is_over():
+            yield

@@ -1,0 +1,106 @@
+"""The part of `advance` for groups, inside a broker: deadlines come closer, except those of members that are alive.
+
+A timer of a member has the key (kind, group, member), and one of a group (kind, group).
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Hashable
+from typing import TYPE_CHECKING, Any
+
+from klamm.control.errors import NotYet
+from klamm.control.presence import SILENCE_MS, MemberKey, Presence
+from klamm.coordinators.groups.classic.classic_group import ClassicGroup
+
+if TYPE_CHECKING:
+    from klamm.control.inside import Inside
+    from klamm.coordinators.groups.group_shard import GroupShard
+    from klamm.coordinators.runtime.coordinator_runtime import Active
+    from klamm.runtime.steps import Work
+
+
+class _Shard:
+    """The members and timers of one shard at one moment."""
+
+    def __init__(self, inside: Inside, active: Active[GroupShard], waiting: set[MemberKey]) -> None:
+        self._presence, self._waiting = inside.kept(Presence), waiting
+        self._groups, self._loaded_ms = active.shard.groups, active.loaded_ms
+        self.timers = active.driver.timers
+
+    @property
+    def members(self) -> list[MemberKey]:
+        return [(group_id, member_id) for group_id, group in self._groups.items() for member_id in group.members]
+
+    def is_alive(self, member: MemberKey) -> bool | None:
+        """None: it has sent no request to this coordinator."""
+        if member in self._waiting:
+            return True
+        is_alive, group = self._presence.is_alive(member, self._loaded_ms), self._groups.get(member[0])
+        if is_alive is None and isinstance(group, ClassicGroup) and member[1] in group.members:
+            # The first JoinGroup of a static member, or of an old client, has no member id.
+            return True if group.members[member[1]].join_reply is not None else None
+        return is_alive
+
+    def ageing_timers(self) -> dict[Hashable, float]:
+        """The delays of the timers that would remove no member that is alive."""
+        return {key: delay_ms for key, delay_ms in self.timers.delays_ms().items() if not self._is_kept(key)}
+
+    def _is_kept(self, key: Any) -> bool:
+        if len(key) == 3:
+            return bool(self.is_alive(key[1:]))
+        group = self._groups.get(key[1])
+        if key[0] not in ("join", "sync") or not isinstance(group, ClassicGroup):
+            return False
+        not_joined = (member_id for member_id, member in group.members.items() if member.join_reply is None)
+        missing = not_joined if key[0] == "join" else group.rebalance.pending_sync
+        return any(self.is_alive((group.group_id, member_id)) for member_id in missing)
+
+
+def _shards(inside: Inside) -> list[_Shard]:
+    waiting = inside.kept(Presence).waiting()
+    return [_Shard(inside, active, waiting) for active in inside.broker.groups.runtime.active if active.shard.groups]
+
+
+def members(inside: Inside) -> Work[dict[MemberKey, bool]]:
+    """All members, and whether each is alive."""
+    found: dict[MemberKey, bool] = {}
+    for shard in _shards(inside):
+        found |= {member: bool(shard.is_alive(member)) for member in shard.members}
+        yield
+    return found
+
+
+def check_known(inside: Inside, by_ms: int) -> Work[None]:
+    """Raises NotYet while a member whose session would end may still be looking for its new coordinator."""
+    waiting, now_ms = inside.kept(Presence).waiting(), inside.broker.clock.monotonic_ms()
+    for active in inside.broker.groups.runtime.active:
+        if active.shard.groups and now_ms < active.loaded_ms + SILENCE_MS:
+            shard = _Shard(inside, active, waiting)
+            delays_ms = shard.timers.delays_ms()
+            for member in shard.members:
+                if shard.is_alive(member) is None and delays_ms.get(("session", *member), 0) <= by_ms + SILENCE_MS:
+                    raise NotYet(f"member {member[1]} of group {member[0]} has not found its new coordinator")
+            yield
+
+
+def next_deadline_ms(inside: Inside) -> Work[float]:
+    """The time until the first timer fires that `age` makes older."""
+    first_ms = math.inf
+    for shard in _shards(inside):
+        first_ms = min((first_ms, *shard.ageing_timers().values()))
+        yield
+    return first_ms
+
+
+def age(inside: Inside, by_ms: int) -> Work[None]:
+    for shard in _shards(inside):
+        for key in shard.ageing_timers():
+            shard.timers.hasten(key, by_ms)
+        yield
+
+
+def check_fired(inside: Inside) -> None:
+    """Raises NotYet while a timer is due."""
+    if any(active.driver.timers.has_due() for active in inside.broker.groups.runtime.active):
+        raise NotYet(f"broker {inside.broker.node_id} is removing members")
