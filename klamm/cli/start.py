@@ -220,6 +220,11 @@ async def _run(args: argparse.Namespace) -> int:
             f"{_STOP_ON_CLOSE}: the standard input must be a pipe that the program that starts klamm keeps open"
         )
     spec = read_spec(args)
+    if spec.faults and spec.control is False:
+        from klamm.faults.rules import broker_rules
+
+        spec.check()
+        broker_rules(spec.faults, can_release=False)
     if spec.secure is None and spec.secure_dir != DEFAULT_SECURE_DIR:
         log.warning("--secure-dir is ignored without --secure: the broker is not protected")
     if args.ready_file:

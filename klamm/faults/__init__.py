@@ -1,5 +1,6 @@
 """Fault injection: rules that select requests, and what they do to the request or its response.
 
-Begin with `rules.py`. `rule_set.py` selects a rule for a request, `effects.py` changes frames and `injected_errors.py`
-builds responses with an error code. Nothing here sends or waits: the proxy and the brokers do.
+Begin with `rules.py`. `rule_set.py` selects the rules for a request by its items (`items.py`, `sessions.py`).
+`effects.py` changes frames, `injected_errors.py` builds responses with an error code, and `item_errors.py` divides a
+request of which only some items fail. Nothing here sends or waits: the proxy and the brokers do.
 """

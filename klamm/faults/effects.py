@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 
 _GARBLE_FROM: Final = 8
 """Size and correlation id stay: the frame still arrives, as the response to its request."""
+_GARBLED_MAX: Final = 10_000
+"""More would block the event loop."""
 
 
 class Effect(NamedTuple):
@@ -46,7 +48,7 @@ def effect_on(rule: Rule, chunks: Chunks, entropy: Entropy) -> Effect:
 
 def _garbled(data: bytes, count: int, entropy: Entropy) -> bytes:
     out = bytearray(data)
-    for _ in range(count if len(out) > _GARBLE_FROM else 0):
+    for _ in range(min(count, _GARBLED_MAX) if len(out) > _GARBLE_FROM else 0):
         at = _GARBLE_FROM + entropy.randrange(len(out) - _GARBLE_FROM)
         out[at] ^= 1 + entropy.randrange(255)
     return bytes(out)

@@ -7,7 +7,7 @@ has failed, this sets the error of a partition in the partition, where clients h
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from klamm.kproto import errors
 from klamm.kproto.apis import Api
@@ -22,8 +22,8 @@ _SYNONYMS: Final = (
 )
 """Names of the same thing in requests and responses."""
 
-_ERROR_FIELDS: Final = ("error_code", "partition_error_code")
-_ITEM_ERRORS: Final = frozenset(
+ERROR_FIELDS: Final = ("error_code", "partition_error_code")
+ITEM_ERRORS: Final = frozenset(
     {
         errors.OFFSET_OUT_OF_RANGE, errors.CORRUPT_MESSAGE, errors.UNKNOWN_TOPIC_OR_PARTITION,
         errors.LEADER_NOT_AVAILABLE, errors.NOT_LEADER_OR_FOLLOWER, errors.REPLICA_NOT_AVAILABLE,
@@ -34,7 +34,7 @@ _ITEM_ERRORS: Final = frozenset(
     }
 )  # fmt: skip
 """Errors of a topic or partition: set there, and not at the top level, if both are possible."""
-_UNSET: Final = {
+_UNSET: Final[dict[str, dict[str, Any]]] = {
     "FindCoordinatorResponse": {"node_id": -1, "port": -1},
     "Coordinator": {"node_id": -1, "port": -1},
     "PartitionProduceResponse": {"base_offset": -1},
@@ -42,7 +42,7 @@ _UNSET: Final = {
     "OffsetFetchResponsePartition": {"committed_offset": -1},
     "OffsetFetchResponsePartitions": {"committed_offset": -1},
     "InitProducerIdResponse": {"producer_id": -1, "producer_epoch": -1},
-    "PartitionData": {"high_watermark": -1},
+    "PartitionData": {"high_watermark": -1, "records": b""},
     "ListOffsetsPartitionResponse": {"offset": -1, "timestamp": -1},
     "EpochEndOffset": {"end_offset": -1, "leader_epoch": -1},
     "DeleteRecordsPartitionResult": {"low_watermark": -1},
@@ -50,16 +50,30 @@ _UNSET: Final = {
 """Class of a struct -> what Kafka's broker sets together with an error, where that is not the schema's default."""
 
 
-def injected_response(request: Message, api: Api, version: int, code: int) -> Message | None:
-    """The response to `request` with the error `code`; None if the request has no item that could have the error."""
-    builder = _Builder(version, code)
+def injected_response(
+    request: Message, api: Api, version: int, code: int, at: Literal["request", "items", "topics"] = "request"
+) -> Message | None:
+    """The response to `request` with the error `code`; None if the request has no item that could have the error.
+
+    `at`: what has failed. With "items" the top level has no error, and with "topics" neither has a group around them.
+    """
+    builder = _Builder(version, code, at)
     response = builder.build(message_class(f"{api.name}Response"), request, is_top=True)
     return response if builder.errors_set else None  # type: ignore[return-value]
 
 
+def has_error_field(cls: type[Struct], version: int) -> bool:
+    """Whether the struct, or one inside it, has an error code."""
+    return any(
+        field.exists_in(version)
+        and (field.name in ERROR_FIELDS or (field.struct is not None and has_error_field(field.struct, version)))
+        for field in cls.__schema__.fields
+    )
+
+
 class _Builder:
-    def __init__(self, version: int, code: int) -> None:
-        self.version, self.code = version, code
+    def __init__(self, version: int, code: int, at: str) -> None:
+        self.version, self.code, self.at = version, code, at
         self.errors_set = 0
 
     def build(self, cls: type[Struct], source: Any, *, is_top: bool = False) -> Struct:
@@ -67,20 +81,24 @@ class _Builder:
         fields = [field for field in cls.__schema__.fields if self._exists(field)]
         values: dict[str, Any] = {}
         set_before = self.errors_set
-        error_field = next((field.name for field in fields if field.name in _ERROR_FIELDS), None)
+        error_field = next((field.name for field in fields if field.name in ERROR_FIELDS), None)
+        has_items = is_top or error_field is None
         for field in fields:
             if field.name in _UNSET.get(cls.__name__, ()):
                 values[field.name] = _UNSET[cls.__name__][field.name]
             elif field.struct is None and not field.array:
                 if (value := _value_for(field, source, is_top)) is not None:
                     values[field.name] = value
-            elif field.array and field.struct is not None and (is_top or error_field is None):
+            elif field.array and field.struct and (has_items or (self.at == "topics" and field.name == "topics")):
                 values[field.name] = self._items(field, source)
-        if error_field is not None and not (is_top and self.code in _ITEM_ERRORS and self.errors_set > set_before):
+        is_in_items = self.errors_set > set_before and (self.at != "request" or self.code in ITEM_ERRORS)
+        if error_field is not None and not is_in_items:
             self.errors_set += 1
             values[error_field] = self.code
             if any(field.name == "error_message" for field in fields):
                 values["error_message"] = errors.info(self.code).message
+            if getattr(source, "acknowledgement_batches", None) and "acknowledge_error_code" in cls.__slots__:
+                values["acknowledge_error_code"] = self.code
         return cls(**values)
 
     def _exists(self, field: Field) -> bool:
@@ -90,17 +108,10 @@ class _Builder:
         assert field.struct is not None
         if not isinstance(source, Struct):
             return []
-        if not self._has_error_field(field.struct):
+        if not has_error_field(field.struct, self.version):
             same = getattr(source, field.name, None)
             return [self.build(field.struct, item) for item in same or ()] if isinstance(same, list) else []
         return [self.build(field.struct, item) for item in self._counterparts(field, source)]
-
-    def _has_error_field(self, cls: type[Struct]) -> bool:
-        return any(
-            self._exists(field)
-            and (field.name in _ERROR_FIELDS or (field.struct is not None and self._has_error_field(field.struct)))
-            for field in cls.__schema__.fields
-        )
 
     def _counterparts(self, field: Field, source: Struct) -> list[Any]:
         """The items of the request that correspond to the items of an array in the response."""
@@ -114,6 +125,8 @@ class _Builder:
         ]
         if field.struct is not None and field.struct.__name__ == "AlterUserScramCredentialsResult":
             return [item for other in matching for item in getattr(source, other.name)]
+        if matching and matching[0].name == "dirs":  # the response to AlterReplicaLogDirs does not name them
+            return [topic for directory in getattr(source, matching[0].name) for topic in directory.topics]
         return list(getattr(source, matching[0].name)) if matching else []
 
 
@@ -141,8 +154,8 @@ def inject_error(response: Struct, code: int, *, is_top: bool = True) -> int:
             count += sum(inject_error(item, code, is_top=False) for item in value)
         elif field.type == "RecordBytes" and value is not None:
             setattr(response, field.name, b"")
-    error_field = next((name for name in _ERROR_FIELDS if name in fields), None)
-    if error_field is not None and not (is_top and code in _ITEM_ERRORS and count):
+    error_field = next((name for name in ERROR_FIELDS if name in fields), None)
+    if error_field is not None and not (is_top and code in ITEM_ERRORS and count):
         setattr(response, error_field, code)
         count += 1
     return count

@@ -1,27 +1,25 @@
-"""Selects the rule that applies to a request. Probabilities draw from an `Entropy`, so a seed repeats the selection."""
+"""Selects the rules that apply to a request: `RuleSet.match` finds the candidates, and `decide` counts them.
+
+These are two steps, because the brokers of a cluster match for themselves, but count together.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final, Protocol
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
+from klamm.faults import rules
+from klamm.faults.item_errors import SENT_WITHOUT_ITEMS, ItemErrors, failing_items
+from klamm.faults.items import Item, items_of
+from klamm.faults.sessions import Sessions
 from klamm.kproto import apis
 from klamm.kproto.errors import name_of
-from klamm.kproto.message_summary import TopicLookup, summarize
-from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 
 if TYPE_CHECKING:
     from klamm.faults.rules import Rule
-    from klamm.kproto.request import RequestContext
+    from klamm.kproto.message_summary import TopicLookup
     from klamm.kproto.schema import Message
     from klamm.runtime.entropy import Entropy
-
-Topics = dict[str, list[int]]
-"""Name -> partitions."""
-
-
-_GROUP: Final = 0
-"""The key type of groups in FindCoordinator."""
 
 
 class MatchedRequest(Protocol):
@@ -41,60 +39,91 @@ class MatchedRequest(Protocol):
         ...
 
 
+class Candidate(NamedTuple):
+    """A rule that matches a request. `items`: those that would get its error; None if it is for the whole request."""
+
+    rule: Rule
+    items: frozenset[Item] | None
+
+
+class Match(NamedTuple):
+    """`missed`: the rules that match only the header. The rest is empty unless a rule depends on the body."""
+
+    candidates: list[Candidate]
+    missed: list[Rule]
+    request: Message | None
+    whole: Message | None
+    """The request with all partitions of its session."""
+    items: list[Item]
+    is_repaired: bool
+    """The server must get `request` in place of what the client has sent."""
+
+
+def decide(candidates: Iterable[Candidate]) -> list[Candidate]:
+    """Count a request, and return the rules that apply to it.
+
+    The first one does. If that has errors for some items, later ones can have errors for the others.
+    """
+    applied: list[Candidate] = []
+    for rule, items in candidates:
+        is_free = not applied or rule.do == rules.COUNT
+        if items is not None and all(each.items is not None for each in applied):
+            items = items.difference(*(each.items or () for each in applied))
+            is_free = bool(items)
+        if rule.count(is_free=is_free) and rule.do != rules.COUNT:
+            applied.append(Candidate(rule, items))
+    return applied
+
+
 class RuleSet:
-    """Rules in order: the first one that applies to a request is used, and each counts the requests that it matches."""
+    """Rules in their order."""
 
-    def __init__(self, rules: Sequence[Rule], entropy: Entropy, names: TopicLookup) -> None:
-        self.rules = list(rules)
-        self._entropy = entropy
-        self._names = names
-        self._fetched: dict[int, Topics] = {}
-        """Connection -> the topics of its fetch session."""
+    def __init__(
+        self, given: Sequence[Rule], entropy: Entropy, names: TopicLookup, sessions: Sessions | None = None
+    ) -> None:
+        self._entropy, self._names = entropy, names
+        self.sessions = sessions or Sessions()
+        self.replace(given)
 
-    def may_match(self, context: RequestContext) -> bool:
-        """Whether any rule can match a request with this header."""
-        header = context.api_key, context.api_version, context.client_id, context.connection_id
-        return any(rule.matches_header(*header) for rule in self.rules)
+    def replace(self, given: Sequence[Rule]) -> None:
+        self.rules = list(given)
+        for rule in given:
+            rule.seed_from(self._entropy)
 
-    def select(self, connection_id: int, request: MatchedRequest) -> Rule | None:
-        """The rule that applies to a request."""
-        selected: Rule | None = None
-        content: tuple[Topics, list[str]] | None = None
-        for rule in self.rules:
-            if not rule.matches_header(request.api_key, request.version, request.client_id, connection_id):
-                continue
-            if rule.needs_body:
-                content = content or self._content(connection_id, request)
-                if not (rule.matches_topics(content[0]) and rule.matches_groups(content[1])):
-                    continue
-            if rule.count(self._entropy.random(), is_free=selected is None):
-                selected = rule
-        return selected
-
-    def _content(self, connection_id: int, request: MatchedRequest) -> tuple[Topics, list[str]]:
-        """The topics and groups of a request."""
-        message = request.decoded_request()
+    def match(self, connection_id: int, request: MatchedRequest, node_id: int = -1) -> Match:
+        key, version = request.api_key, request.version
+        header = key, version, request.client_id, connection_id, node_id
+        matching = [rule for rule in self.rules if rule.matches_header(*header)]
+        is_repaired = key == apis.SHARE_FETCH and connection_id in self.sessions.left_out
+        has_body = any(rule.needs_body or (rule.do == rules.ERROR and key in SENT_WITHOUT_ITEMS) for rule in matching)
+        message = request.decoded_request() if has_body or is_repaired else None
         if message is None:
-            return {}, []
-        summary = summarize(message, self._names)
-        topics, groups = summary.topics, summary.groups
-        if request.api_key == apis.FETCH:
-            topics = self._in_session(connection_id, message, topics)
-        elif isinstance(message, FindCoordinatorRequest) and message.key_type == _GROUP:
-            groups = [message.key, *message.coordinator_keys]
-        return topics, groups
+            plain = [Candidate(rule, None) for rule in matching if not rule.needs_body]
+            return Match(plain, [], None, None, [], is_repaired=False)
+        if is_repaired:
+            message = self.sessions.repaired(connection_id, message)
+        whole = self.sessions.whole(connection_id, message)
+        match = Match([], [], message, whole, items_of(whole, self._names), is_repaired)
+        for rule in matching:
+            if any(map(rule.matches_item, match.items)):
+                items = failing_items(rule, whole, version, match.items) if rule.do == rules.ERROR else None
+                match.candidates.append(Candidate(rule, items))
+            else:
+                match.missed.append(rule)
+        return match
 
-    def _in_session(self, connection_id: int, request: Message, topics: Topics) -> Topics:
-        """A fetch in a session (KIP-227) only names what changes; earlier requests of the connection have the rest."""
-        if getattr(request, "session_epoch", -1) > 0:
-            known = self._fetched.get(connection_id, {})
-            topics = {name: sorted({*known.get(name, ()), *topics.get(name, ())}) for name in {**known, **topics}}
-        self._fetched[connection_id] = topics
-        return topics
-
-    def forget_connection(self, connection_id: int) -> None:
-        """Call this when a connection is closed."""
-        self._fetched.pop(connection_id, None)
+    def item_errors(
+        self, connection_id: int, match: Match, version: int, applied: Sequence[Candidate]
+    ) -> ItemErrors | None:
+        """None unless the rules that apply have errors for some items."""
+        failing = [(rule, items) for rule, items in applied if items is not None]
+        if not failing:
+            return None
+        assert match.whole is not None
+        errors = ItemErrors(match.request, match.whole, version, failing, self._names)
+        if match.whole.__schema__.key == apis.SHARE_FETCH and errors.withheld is not None:
+            self.sessions.leave_out(connection_id, errors.rest, errors.withheld)
+        return errors
 
     def report(self) -> list[str]:
         """One line for each rule: how many requests it matched, and how many got the fault."""

@@ -6,26 +6,35 @@ A rule counts the requests that it matches; `nth`, `times` and `probability` sel
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Iterable, Mapping
 from fnmatch import fnmatchcase
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors
 from klamm.kproto.apis import APIS
+from klamm.runtime.entropy import SeededEntropy
 
-DELAY, DROP, CLOSE, ERROR, CUT, HOLD, GARBLE, THROTTLE = (
-    "delay", "drop", "close", "error", "cut", "hold", "garble", "throttle",
+if TYPE_CHECKING:
+    from klamm.faults.items import Item
+    from klamm.runtime.entropy import Entropy
+
+DELAY, DROP, CLOSE, ERROR, CUT, HOLD, GARBLE, THROTTLE, COUNT = (
+    "delay", "drop", "close", "error", "cut", "hold", "garble", "throttle", "count",
 )  # fmt: skip
 REQUEST, RESPONSE = "request", "response"
 
-_ACTIONS: Final = (DELAY, DROP, CLOSE, ERROR, CUT, HOLD, GARBLE, THROTTLE)
+_LOSSES: Final = {"lose_request": REQUEST, "lose_response": RESPONSE}
+"""Names for `close` with a side."""
+_ACTIONS: Final = (ERROR, *_LOSSES, DELAY, HOLD, COUNT, DROP, CLOSE, CUT, GARBLE, THROTTLE)
 _REQUIRED: Final = {DELAY: "ms", ERROR: "error", CUT: "bytes", GARBLE: "bytes", THROTTLE: "bytes_per_s"}
 _SIDES: Final = {REQUEST: REQUEST, RESPONSE: RESPONSE, "answer": RESPONSE}
 """`answer` is the older name of `response`."""
 _KEYS: Final = {
     "name", "api", "version", "client_id", "topic", "partition", "group", "connection", "nth", "times", "probability",
-    "do", "side", "ms", "error", "forward", "bytes", "bytes_per_s",
+    "do", "side", "ms", "error", "forward", "bytes", "bytes_per_s", "node", "transactional_id", "seed", "optional",
 }  # fmt: skip
+_TRUE, _FALSE = ("true", "yes", "1"), ("false", "no", "0")
 _API_KEYS: Final = {api.name.lower(): api.key for api in APIS.values()}
 
 
@@ -37,7 +46,7 @@ class Ranges:
     """A set of numbers: `3`, `"2-4"`, `"5+"`, `[1, 3]` or `"1,3"`."""
 
     def __init__(self, value: Any, key: str) -> None:
-        parts = value if isinstance(value, list) else str(value).split(",")
+        parts = value if isinstance(value, list | tuple) else str(value).split(",")
         self._ranges = [self._range(str(part).strip(), key) for part in parts]
 
     @staticmethod
@@ -53,81 +62,100 @@ class Ranges:
     def __contains__(self, number: int) -> bool:
         return any(low <= number <= high for low, high in self._ranges)
 
+    def reaches(self, lowest: int) -> bool:
+        """Whether it has any number from `lowest` on."""
+        return any(max(low, lowest) <= high for low, high in self._ranges)
+
 
 class Rule:
-    """One rule. `matched` counts the requests that it matched, `applied` those that got the fault."""
+    """One rule. `matched` counts the requests that it matched, `applied` those that got the fault.
+
+    `id`: its number in a cluster with controls. `is_optional`: a test does not fail if it never applies.
+    """
 
     def __init__(self, settings: Mapping[str, Any]) -> None:
         if unknown := sorted(settings.keys() - _KEYS):
             raise RuleError(f"unknown key {', '.join(unknown)}; the keys of a rule are {', '.join(sorted(_KEYS))}")
-        self.do = _choice(settings, "do", _ACTIONS)
-        required = _REQUIRED.get(self.do)
+        do = _choice(settings, "do", _ACTIONS)
+        required = _REQUIRED.get(do)
         if required is not None and required not in settings:
-            raise RuleError(f"do={self.do} requires {required}")
+            raise RuleError(f"do={do} requires {required}")
+        self.do = CLOSE if do in _LOSSES else do
+        self.side = _SIDES[_choice(settings, "side", tuple(_SIDES), _LOSSES.get(do, RESPONSE))]
+        if self.side != _LOSSES.get(do, self.side):
+            raise RuleError(f"do={do} contradicts side={self.side}")
         self.api_keys = _api_keys(settings["api"]) if "api" in settings else None
         self.versions = _ranges(settings, "version")
         self.nth = _ranges(settings, "nth")
         self.connections = _ranges(settings, "connection")
+        self.nodes = _ranges(settings, "node")
         self.partitions = _ranges(settings, "partition")
-        self.client_id: str | None = settings.get("client_id")
-        self.topic: str | None = settings.get("topic")
-        self.group: str | None = settings.get("group")
+        self.client_id = _pattern(settings, "client_id")
+        self.topic = _pattern(settings, "topic")
+        self.group = _pattern(settings, "group")
+        self.transactional_id = _pattern(settings, "transactional_id")
         self.times = _number(settings, "times", 0)
         self.probability = _number(settings, "probability", 1.0)
-        self.side = _SIDES[_choice(settings, "side", tuple(_SIDES), RESPONSE)]
+        self._entropy = SeededEntropy(int(_number(settings, "seed", 0))) if "seed" in settings else None
         self.delay_ms = _number(settings, "ms", 0)
         self.bytes = int(_number(settings, "bytes", 0))
         self.bytes_per_s = int(_number(settings, "bytes_per_s", 0))
         if self.do == THROTTLE and self.bytes_per_s <= 0:
             raise RuleError("bytes_per_s must be above 0")
         self.error = _error_code(settings["error"]) if "error" in settings else 0
-        self.is_forwarded = str(settings.get("forward", "false")).lower() in ("true", "yes", "1")
+        self.is_forwarded = str(settings.get("forward", "false")).lower() in _TRUE
+        self.is_optional = _choice(settings, "optional", (*_TRUE, *_FALSE), "false") in _TRUE
         self.name = str(settings.get("name") or self._description(settings))
-        self.matched = self.applied = 0
+        self.id = self.matched = self.applied = 0
 
     @staticmethod
     def _description(settings: Mapping[str, Any]) -> str:
         return " ".join(f"{key}={value}" for key, value in settings.items() if key != "name")
 
-    def matches_header(self, api_key: int, version: int, client_id: str | None, connection_id: int) -> bool:
+    def seed_from(self, entropy: Entropy) -> None:
+        """Each rule has random numbers of its own, so that requests that it does not match change none of them."""
+        if self._entropy is None and self.probability < 1:
+            self._entropy = SeededEntropy(entropy.randrange(1 << 53))
+
+    def matches_header(
+        self, api_key: int, version: int, client_id: str | None, connection_id: int, node_id: int = -1
+    ) -> bool:
         """Whether the rule matches everything that is known without the request's body."""
         return (
             (self.api_keys is None or api_key in self.api_keys)
             and (self.versions is None or version in self.versions)
-            and (self.client_id is None or fnmatchcase(client_id or "", self.client_id))
+            and _fits(client_id or "", self.client_id)
             and (self.connections is None or connection_id in self.connections)
+            and (self.nodes is None or node_id in self.nodes)
         )
+
+    @property
+    def names_topics(self) -> bool:
+        return self.topic is not None or self.partitions is not None
 
     @property
     def needs_body(self) -> bool:
         """Whether the rule depends on the request's body."""
-        return self.topic is not None or self.partitions is not None or self.group is not None
+        return self.names_topics or self.group is not None or self.transactional_id is not None
 
-    def matches_topics(self, topics: Mapping[str, list[int]]) -> bool:
-        """Whether one of the topics (name -> partitions) matches, with one of its partitions."""
-        if self.topic is None and self.partitions is None:
-            return True
-        return any(
-            (self.topic is None or fnmatchcase(topic, self.topic))
-            and (self.partitions is None or any(partition in self.partitions for partition in partitions))
-            for topic, partitions in topics.items()
+    def matches_item(self, item: Item) -> bool:
+        return (
+            _fits(item.topic, self.topic)
+            and (self.partitions is None or (item.partition is not None and item.partition in self.partitions))
+            and _fits(item.group, self.group)
+            and _fits(item.transactional_id, self.transactional_id)
         )
 
-    def matches_groups(self, groups: list[str]) -> bool:
-        return self.group is None or any(fnmatchcase(group, self.group) for group in groups)
+    @property
+    def is_used_up(self) -> bool:
+        """Whether it can never apply again."""
+        return 0 < self.times <= self.applied or (self.nth is not None and not self.nth.reaches(self.matched + 1))
 
-    def count(self, draw: float, *, is_free: bool = True) -> bool:
-        """Count a matching request. Returns whether it gets the fault; `draw` is a random number in [0, 1).
-
-        `is_free`: no earlier rule applies to the request.
-        """
+    def count(self, *, is_free: bool = True) -> bool:
+        """Count a matching request, and return whether it gets the fault. `is_free`: no earlier rule applies to it."""
+        is_drawn = self._entropy is None or self._entropy.random() < self.probability
+        applies = is_free and is_drawn and not self.is_used_up and (self.nth is None or self.matched + 1 in self.nth)
         self.matched += 1
-        applies = (
-            is_free
-            and (self.nth is None or self.matched in self.nth)
-            and (not self.times or self.applied < self.times)
-            and draw < self.probability
-        )
         self.applied += applies
         return applies
 
@@ -135,6 +163,17 @@ class Rule:
     def withholds_request(self) -> bool:
         """Whether the server never gets the request."""
         return self.side == REQUEST and self.do in (DROP, CLOSE)
+
+
+def _fits(name: str | None, pattern: str | None) -> bool:
+    return pattern is None or (name is not None and fnmatchcase(name, pattern))
+
+
+def _pattern(settings: Mapping[str, Any], key: str) -> str | None:
+    value = settings.get(key)
+    if value is not None and not isinstance(value, str):
+        raise RuleError(f"{key} must be a string, such as a name or a pattern with *, not {value!r:.80}")
+    return value
 
 
 def _ranges(settings: Mapping[str, Any], key: str) -> Ranges | None:
@@ -154,15 +193,15 @@ def _choice(settings: Mapping[str, Any], key: str, choices: tuple[str, ...], def
 def _number(settings: Mapping[str, Any], key: str, default: float) -> float:
     try:
         value = float(settings.get(key, default))
-    except (TypeError, ValueError):
-        raise RuleError(f"{key} must be a number, not {settings[key]!r}") from None
+    except (TypeError, ValueError, OverflowError):
+        raise RuleError(f"{key} must be a number, not {settings[key]!r:.80}") from None
     if not 0 <= value < math.inf:
         raise RuleError(f"{key} must be a finite number, 0 or above")
     return value
 
 
 def _api_keys(value: Any) -> set[int]:
-    patterns = value if isinstance(value, list) else str(value).split("|")
+    patterns = value if isinstance(value, list | tuple) else str(value).split("|")
     keys = set()
     for pattern in patterns:
         matching = {key for name, key in _API_KEYS.items() if fnmatchcase(name, str(pattern).strip().lower())}
@@ -173,7 +212,8 @@ def _api_keys(value: Any) -> set[int]:
 
 
 def _error_code(value: Any) -> int:
-    code = value if isinstance(value, int) else getattr(errors, str(value).strip().upper(), None)
+    text = str(value).strip().upper()
+    code = int(text) if re.fullmatch("-?[0-9]{1,5}", text) else getattr(errors, text, None)
     if not isinstance(code, int) or (
         code != errors.UNKNOWN_SERVER_ERROR and errors.info(code).name == "UNKNOWN_SERVER_ERROR"
     ):
@@ -211,12 +251,43 @@ def parse_rule(text: str) -> Rule:
     return Rule(settings)
 
 
-def broker_rules(texts: Iterable[str]) -> list[Rule]:
-    """The same for rules in a broker. Raises RuleError, also for one that only the proxy can apply."""
+def broker_rules(texts: Iterable[str], *, can_release: bool = True) -> list[Rule]:
+    """The same for rules in a broker. Raises RuleError, also for one that it cannot apply."""
     rules = [parse_rule(text) for text in texts]
     for rule in rules:
-        if rule.do == HOLD:
-            raise RuleError("do=hold needs klamm proxy, which can release what it holds; a broker has do=delay")
-        if rule.side == REQUEST and rule.do in (CUT, GARBLE):
-            raise RuleError(f"do={rule.do} with side=request needs klamm proxy: a broker gets whole requests")
+        _check_for_broker(rule)
+        if rule.do == HOLD and not can_release:
+            raise RuleError("do=hold needs --control, whose `clear` releases what it holds, or klamm proxy")
     return rules
+
+
+def _check_for_broker(rule: Rule) -> None:
+    if rule.side == REQUEST and rule.do in (CUT, GARBLE):
+        raise RuleError(f"do={rule.do} with side=request needs klamm proxy: a broker gets whole requests")
+
+
+def checked_rule(settings: Mapping[str, Any]) -> Rule:
+    """A rule for a broker in which every key has an effect. Raises RuleError."""
+    for key, value in settings.items():
+        kinds: Any = bool | str if key in ("forward", "optional") else str if key == "name" else object
+        if not isinstance(value, kinds) or (kinds is object and isinstance(value, bool)) or value in ("", [], ()):
+            raise RuleError(f"{key} cannot be {value!r:.80}")
+    rule, do = Rule(settings), settings["do"]
+    _check_for_broker(rule)
+    used = {_REQUIRED.get(rule.do), "forward" if rule.do == ERROR else None if rule.do == COUNT else "side"}
+    if unused := sorted((settings.keys() & {*_REQUIRED.values(), "forward", "side"}) - used):
+        raise RuleError(f"{unused[0]} has no effect with do={do}")
+    if "seed" in settings and "probability" not in settings:
+        raise RuleError("seed has no effect without probability")
+    _choice(settings, "forward", (*_TRUE, *_FALSE), "false")
+    if not 0 < rule.probability <= 1:
+        raise RuleError(f"probability must be above 0 and at most 1, not {rule.probability:g}")
+    if rule.do == ERROR and rule.error == errors.NONE:
+        raise RuleError("error must not be NONE")
+    for key in ("times", "bytes", "seed"):
+        if _number(settings, key, 0) % 1:
+            raise RuleError(f"{key} must be a whole number, not {settings[key]!r}")
+    for key, lowest in (("nth", 1), ("version", 0), ("connection", 0), ("node", 0), ("partition", 0)):
+        if (numbers := _ranges(settings, key)) is not None and not numbers.reaches(lowest):
+            raise RuleError(f"{key} must have a number from {lowest} on, not {settings[key]!r}")
+    return rule

@@ -32,6 +32,12 @@ async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_co
     cluster = Controlled(nodes, SystemClock(asyncio.get_running_loop()))
     if has_controls:
         await cluster.begin()
+    if plan.spec.faults:
+        from klamm.control.faults import adopt
+
+        await adopt(cluster, plan.spec.faults)
+        for node in nodes:  # one that starts again gets the rules with their counts
+            node.plan = node.plan._replace(faults=())
     if plan.seed is not None:
         await _plant(cluster, plan.seed)
     return cluster

@@ -108,7 +108,7 @@ class Runner:
             for start in starts:
                 start.cancel()
             await asyncio.gather(*starts, return_exceptions=True)
-        if self._has_controls or self.plan.seed is not None:
+        if self._has_controls or self.plan.seed is not None or (self.plan.spec.faults and len(self.nodes) > 1):
             from klamm.launch.controlling import open_port, take_control
 
             self.controlled = await take_control(self.plan, self.nodes, has_controls=self._has_controls)

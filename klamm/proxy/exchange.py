@@ -17,6 +17,7 @@ from klamm.kproto.frame import read_request_header
 from klamm.kproto.schema import Message
 
 if TYPE_CHECKING:
+    from klamm.faults.item_errors import ItemErrors
     from klamm.faults.rules import Rule
 
 _HEADER: Final = struct.Struct(">hhih")
@@ -47,11 +48,13 @@ class Exchange:
         "api",
         "api_key",
         "body_at",
+        "changed_frame",
         "client_id",
         "correlation_id",
         "fault",
         "has_response",
         "is_token",
+        "item_errors",
         "own_response",
         "request_frame",
         "response_frame",
@@ -76,6 +79,9 @@ class Exchange:
         """A response that the proxy sends instead of the server."""
         self.rule: Rule | None = None
         """The fault rule that applies."""
+        self.item_errors: ItemErrors | None = None
+        self.changed_frame: bytes | None = None
+        """What the server gets in place of the request."""
         self.fault = ""
         """The applied fault, as text."""
         self.sent_ms = 0.0

@@ -10,13 +10,15 @@ from typing import TYPE_CHECKING, Final
 from klamm.faults import rules
 from klamm.faults.effects import effect_on
 from klamm.faults.injected_errors import inject_error, injected_response
-from klamm.faults.rule_set import RuleSet
+from klamm.faults.rule_set import RuleSet, decide
 from klamm.kproto.errors import ProtocolError
+from klamm.proxy.addresses import Address, endpoints
 
 if TYPE_CHECKING:
     from klamm.faults.rules import Rule
     from klamm.kproto.frame import Chunks
     from klamm.kproto.message_summary import TopicNames
+    from klamm.kproto.schema import Message
     from klamm.proxy.exchange import Exchange
     from klamm.proxy.lane import Held, Lane
     from klamm.runtime.entropy import Entropy
@@ -43,14 +45,30 @@ class Faults:
         self.rules = RuleSet(given, entropy, names)
         self._entropy = entropy
         self._held: list[tuple[Rule, Lane, Held]] = []
+        self._node_ids: dict[Address, int] = {}
 
-    def select(self, connection_id: int, exchange: Exchange) -> None:
-        """Set the rule that applies to an exchange."""
+    def learn(self, response: Message) -> None:
+        """Remember the ids of the nodes in a response with addresses."""
+        for endpoint in endpoints(response):
+            if (node_id := getattr(endpoint, "node_id", getattr(endpoint, "broker_id", -1))) >= 0:
+                self._node_ids[endpoint.host, endpoint.port] = node_id
+
+    def select(self, connection_id: int, to: Address, exchange: Exchange) -> None:
+        """Set the rule that applies to an exchange, and what the server gets of its request."""
         if exchange.is_token:
             return
-        rule = exchange.rule = self.rules.select(connection_id, exchange)
-        if rule is not None:
-            exchange.fault = rule.name
+        match = self.rules.match(connection_id, exchange, self._node_ids.get(to, -1))
+        changed = match.request if match.is_repaired else None
+        if applied := decide(match.candidates):
+            exchange.rule, exchange.fault = applied[0].rule, "; ".join(each.rule.name for each in applied)
+            exchange.item_errors = self.rules.item_errors(connection_id, match, exchange.version, applied)
+            if exchange.item_errors is not None:
+                changed = exchange.item_errors.rest
+        if changed is not None:
+            assert exchange.request_frame is not None
+            exchange.changed_frame = bytes(exchange.request_frame[: exchange.body_at]) + changed.encode(
+                exchange.version
+            )
 
     def on_request(self, exchange: Exchange) -> Next:
         """Apply the rule of an exchange to its request as a whole."""
@@ -63,12 +81,14 @@ class Faults:
         return Next.FORWARD
 
     def _respond_with_error(self, exchange: Exchange, rule: Rule) -> Next:
-        if rule.is_forwarded or exchange.api is None:
+        items = exchange.item_errors
+        if exchange.api is None or (rule.is_forwarded if items is None else items.rest is not None):
             return Next.FORWARD
         if not exchange.has_response:  # as in Kafka: acks=0 has no other way to report an error
             return Next.CLOSE
-        request = exchange.decoded_request()
-        response = None if request is None else injected_response(request, exchange.api, exchange.version, rule.error)
+        response = None if items is None else items.added_to(None)
+        if response is None and (request := exchange.decoded_request()) is not None:
+            response = injected_response(request, exchange.api, exchange.version, rule.error)
         if response is None:
             return Next.FORWARD  # nothing in the request can have the error: the server's response is changed instead
         header = _SIZE.pack(exchange.correlation_id) + bytes(exchange.api.response_header_version(exchange.version))
@@ -80,6 +100,11 @@ class Faults:
         """Send a request as its rule demands; False if the rule is not about requests."""
         rule = exchange.rule
         assert rule is not None
+        if not exchange.has_response and exchange.item_errors and exchange.item_errors.withheld:
+            held = lane.hold()  # as in Kafka, the rest of a request with acks=0 takes effect before the close
+            held.data, held.close_after = chunks, True
+            lane.ready(held)
+            return True
         if rule.side != rules.REQUEST or rule.do == rules.ERROR:
             return False
         self._send(rule, lane, lane.hold(), chunks)
@@ -105,7 +130,10 @@ class Faults:
             return chunks
         try:
             response = exchange.decode_response(frame)
-            inject_error(response.message, rule.error)
+            if exchange.item_errors is None:
+                inject_error(response.message, rule.error)
+            else:
+                exchange.item_errors.added_to(response.message)
             body = response.message.encode(response.version)
         except ProtocolError:
             return chunks
@@ -131,5 +159,5 @@ class Faults:
 
     def forget_connection(self, connection_id: int) -> None:
         """Call this when a connection is closed."""
-        self.rules.forget_connection(connection_id)
+        self.rules.sessions.forget_connection(connection_id)
         self._held = [entry for entry in self._held if not entry[1].is_closed]

@@ -204,11 +204,12 @@ class Link:
         host = self._host
         exchange = read_exchange(frame)
         exchange.sent_ms = host.clock.monotonic_ms()
-        chunks = (_SIZE.pack(len(data)), data)
         if host.watcher is not None or host.faults is not None:
             exchange.request_frame = data
         if host.faults is not None:
-            host.faults.select(self.id, exchange)
+            host.faults.select(self.id, self.to, exchange)
+            data = exchange.changed_frame or data
+        chunks = (_SIZE.pack(len(data)), data)
         if host.watcher is not None:
             host.watcher.on_request(self, exchange)
         faults = host.faults if exchange.rule is not None else None
@@ -311,6 +312,8 @@ class Link:
             return
         if exchange.api_key == apis.METADATA:
             self._host.names.learn(response.message)
+        if self._host.faults is not None:
+            self._host.faults.learn(response.message)
         addresses: list[Address] = [(endpoint.host, endpoint.port) for endpoint in endpoints(response.message)]
         if not addresses:
             self._send_response(exchange, chunks)

@@ -68,7 +68,7 @@ class TraceWriter:
         self._event(link, OPEN, to=f"{link.to[0]}:{link.to[1]}")
 
     def on_request(self, link: WatchedLink, exchange: Exchange) -> None:
-        fields = self._frame(exchange, exchange.request_frame, is_response=False)
+        fields = self._frame(exchange, exchange.changed_frame or exchange.request_frame, is_response=False)
         if exchange.rule is not None and exchange.rule.withholds_request:
             fields["dropped"] = True
         self._event(

@@ -35,6 +35,8 @@ if TYPE_CHECKING:
 _SETTLE_PARTITION_S: Final = 0.05
 """Added for each partition that a broker has to create, for busy machines."""
 _POLL_S: Final = 0.002
+_CLIENT_ID: Final = "klamm-node-test"
+"""That of a node: no fault rule applies to it."""
 _SHARED_DESCRIPTORS_MIN: Final = 1024
 """With fewer, the broker and the test would take them from each other."""
 
@@ -79,7 +81,8 @@ class ClusterNode:
         plan, serving, _ = self._node
         login = node_login(secret_from(plan.environ)) if plan.address_for_nodes else None
         with contextlib.ExitStack() as on_error:
-            client = on_error.enter_context(Client([plan.address_for_nodes or serving.address], real_time, login=login))
+            address = plan.address_for_nodes or serving.address
+            client = on_error.enter_context(Client([address], real_time, client_id=_CLIENT_ID, login=login))
             if (other := client.metadata().cluster_id) != serving.cluster_id:
                 raise ClusterError(f"{serving.address} belongs to another cluster, {other}; it was not changed")
             on_error.pop_all()

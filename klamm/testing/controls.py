@@ -64,8 +64,11 @@ class Controls(ABC):
         """What has happened in a group, or in all, oldest first."""
         return list(self.control("events", group=group, timeout=timeout))
 
-    def fault(self, do: str, times: int = 1, **match: Any) -> Fault:
-        """Add a fault rule. As a context manager it is removed at the end, and fails if it has never applied."""
+    def fault(self, do: str, times: int | None = None, **match: Any) -> Fault:
+        """Add a fault rule. As a context manager it is removed at the end, and fails if it has never applied.
+
+        `times`: by default 1, and unlimited with `nth` or for "count". 0 means no limit.
+        """
         return Fault(self, self.control("fault", do=do, times=times, **match)["id"])
 
     def clear(self, id: Fault | int | None = None, *, timeout: Duration | None = None) -> Result:

@@ -15,7 +15,6 @@ from klamm.kproto.schema import Struct
 
 CASES = [(key, version) for key, api in APIS.items() for version in range(api.low, api.high + 1)]
 WITHOUT = {
-    "AlterReplicaLogDirs",  # the request is by directory, the response by topic
     "DescribeLogDirs",  # up to version 2 only the directories, which the request does not name, have errors
     "ElectLeaders",  # version 0
 }

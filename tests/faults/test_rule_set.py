@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from klamm.faults.rule_set import RuleSet
+from klamm.faults.rule_set import RuleSet, decide
 from klamm.faults.rules import parse_rule
 from klamm.kproto import apis
 from klamm.kproto.message_summary import TopicNames
@@ -14,6 +14,7 @@ from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.heartbeat import HeartbeatRequest
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
+from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.schema import Message
 from klamm.runtime.entropy import SeededEntropy
 
@@ -52,8 +53,13 @@ def fetch(session_epoch: int, **partitions: list[int]) -> Request:
     return request(FetchRequest(session_id=7, session_epoch=session_epoch, topics=rows))
 
 
-def rule_set(*texts: str, seed: int = 1) -> RuleSet:
-    return RuleSet([parse_rule(text) for text in texts], SeededEntropy(seed), TopicNames())
+class Selecting(RuleSet):
+    def select(self, connection_id: int, request: Request) -> Any:
+        return next((each.rule for each in decide(self.match(connection_id, request).candidates)), None)
+
+
+def rule_set(*texts: str, seed: int = 1) -> Selecting:
+    return Selecting([parse_rule(text) for text in texts], SeededEntropy(seed), TopicNames())
 
 
 @pytest.mark.parametrize(
@@ -97,7 +103,7 @@ def test_a_fetch_in_a_session_has_the_topics_of_the_session() -> None:
     assert rules.select(1, fetch(0, orders=[3], audit=[0])) is not None
     assert rules.select(1, fetch(1, audit=[1])) is not None
     assert rules.select(2, fetch(1)) is None, "another connection"
-    rules.forget_connection(1)
+    rules.sessions.forget_connection(1)
     assert rules.select(1, fetch(2)) is None
 
 
@@ -116,3 +122,37 @@ def test_probability_by_seed() -> None:
 
     assert selected(1) == selected(1) != selected(2)
     assert 3 < sum(selected(1)) < 17
+
+
+def test_a_probability_does_not_depend_on_other_requests() -> None:
+    def selected(heartbeats: int) -> list[bool]:
+        rules, hits = rule_set("do=drop,api=Heartbeat,probability=0.5", "do=drop,topic=a,probability=0.5"), []
+        for _ in range(30):
+            for _ in range(heartbeats):
+                rules.select(1, request(HeartbeatRequest()))
+                rules.select(1, commit(b=[0]))
+            hits.append(rules.select(1, commit(a=[0])) is not None)
+        return hits
+
+    assert selected(0) == selected(3)
+
+
+def test_count_leaves_the_request_to_the_other_rules() -> None:
+    rules = rule_set("do=count", "do=drop,times=1,name=drop", "do=count")
+    assert [rule and rule.name for rule in (rules.select(1, commit()) for _ in range(2))] == ["drop", None]
+    assert [rule.applied for rule in rules.rules] == [2, 1, 2]
+
+
+def test_a_transactional_id() -> None:
+    rules = rule_set("do=drop,transactional_id=pay-*")
+    assert rules.select(1, request(FindCoordinatorRequest(key_type=1, coordinator_keys=["pay-1"]))) is not None
+    assert rules.select(1, request(FindCoordinatorRequest(key_type=0, coordinator_keys=["pay-1"]))) is None
+    assert rules.select(1, request(ProduceRequest(transactional_id="pay-1"))) is not None
+    assert rules.select(1, request(ProduceRequest(transactional_id=None))) is None
+
+
+def test_a_forgotten_partition_leaves_the_session() -> None:
+    rules, forgetting = rule_set("do=drop,topic=orders"), fetch(1)
+    assert rules.select(1, fetch(0, orders=[3], audit=[0])) is not None
+    forgetting.message.forgotten_topics_data = [FetchRequest.ForgottenTopic(topic="orders", partitions=[3])]
+    assert [rules.select(1, forgetting), rules.select(1, fetch(2))] == [None, None]

@@ -8,9 +8,9 @@ from klamm.faults.rules import Rule, RuleError, parse_rule, read_rules
 from klamm.kproto import apis, errors
 
 
-def due(rule: Rule, count: int, draw: float = 0.0) -> list[int]:
+def due(rule: Rule, count: int) -> list[int]:
     """Which of the next matching requests get the fault, counted from 1."""
-    return [n for n in range(1, count + 1) if rule.count(draw)]
+    return [n for n in range(1, count + 1) if rule.count()]
 
 
 @pytest.mark.parametrize(
@@ -24,8 +24,8 @@ def test_times_and_probability() -> None:
     rule = Rule({"do": "drop", "times": 2, "nth": "2+"})
     assert due(rule, 9) == [2, 3]
     assert (rule.matched, rule.applied) == (9, 2)
-    assert due(Rule({"do": "drop", "probability": 0.5}), 2, 0.49) == [1, 2]
-    assert due(Rule({"do": "drop", "probability": 0.5}), 2, 0.5) == []
+    first, again, other = (due(Rule({"do": "drop", "probability": 0.5, "seed": seed}), 40) for seed in (1, 1, 2))
+    assert first == again != other and 10 < len(first) < 30
 
 
 def test_the_header() -> None:
@@ -67,6 +67,7 @@ def test_command_line_and_files_are_equivalent() -> None:
         ("do=drop,when=now", "unknown key when"),
         ("do=drop,side=left", "side must be one of"),
         ("do=throttle,bytes_per_s=0", "above 0"),
+        ("do=lose_request,side=response", "contradicts"),
         ("drop", "must have the form key=value"),
     ],
 )

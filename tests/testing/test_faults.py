@@ -33,7 +33,7 @@ def test_every_way_to_a_leader(options):
     [
         ("do=drop", "a list of strings"),
         ([1], "a list of strings"),
-        (["do=hold"], "proxy"),
+        (["do=cut,bytes=1,side=request"], "proxy"),
         (["api=X,do=drop"], "X;"),
     ],
 )

@@ -99,8 +99,16 @@ class Call:
 
         Raises ProtocolError if the connection is to be closed.
         """
-        chunks = yield from self.encode((yield from self.respond(handling)))
-        return chunks if self._fault is None else (yield from self._fault.on_response_bytes(chunks, self.connection))
+        try:
+            chunks = yield from self.encode((yield from self.respond(handling)))
+            return chunks if self._fault is None else (yield from self._fault.on_response_bytes(chunks))
+        except ProtocolError as error:
+            if (watch := self._broker.request_counts.watch) is not None:
+                watch(self.context, error)
+            raise
+        finally:
+            if self._fault is not None:
+                self._fault.has_struck()
 
     def serve_decoded(self, request: Message, handler: Callable[[Any], HandlerResult] | None = None) -> Work[Message]:
         """The response to a request without a frame. `handler` gets it in place of the route's.
@@ -112,10 +120,13 @@ class Call:
             response = yield from self.respond(self._measured(self._apply_policies(request, None, handler)))
             if self._fault is not None:
                 chunks = yield from self.encode(response)
-                if chunks != (yield from self._fault.on_response_bytes(chunks, None)):
+                if chunks != (yield from self._fault.on_response_bytes(chunks)):
                     response = None
         except ProtocolError as error:
             raise KafkaError(errors.NETWORK_EXCEPTION, str(error)) from None
+        finally:
+            if self._fault is not None:
+                self._fault.has_struck()
         if response is None:
             raise KafkaError(errors.REQUEST_TIMED_OUT)
         return (yield from decoded_response(response, self.route, self.context.api_version))
@@ -131,6 +142,10 @@ class Call:
             response = self._throttle((yield from self._completed(handling)))
             if self._observers and response is not None:
                 response = yield from decoded_response(response, self.route, self.context.api_version)
+            if (watch := self._broker.request_counts.watch) is not None and not self._is_forwarded:
+                if self._forwards and isinstance(response, bytes):
+                    response = yield from decoded_response(response, self.route, self.context.api_version)
+                watch(self.context, response)
             return response
         finally:
             for observer in self._observers:
@@ -176,11 +191,14 @@ class Call:
     ) -> Work[HandlerResult]:
         route, context, broker, policies = self.route, self.context, self._broker, self._policies
         if policies.faults is not None:
-            from klamm.server.network.injected_fault import fault_for
-
-            self._fault = fault_for(policies.faults, broker, context, request)
-            if self._fault is not None and not (yield from self._fault.on_request(self._request_bytes)):
-                return self._fault.own_response
+            fault = self._fault = yield from policies.faults.fault_for(context, request, self.connection)
+            if fault is not None:
+                passed = yield from fault.on_request(self._request_bytes)
+                if passed is None:
+                    return fault.own_response
+                if forwarded is not None and passed is not request:
+                    forwarded = forwarded[: self._header.body_at] + passed.encode(context.api_version)
+                request = passed
         if forwarded is not None:
             return (yield from self._forward(forwarded))
         handle = handler or partial(route.handle, broker, context)
@@ -226,8 +244,9 @@ class Call:
             if self._is_forwarded and isinstance(error, KafkaError) and error.code == errors.NOT_CONTROLLER:
                 raise
             response = yield from error_response_in_steps(self.route, version, error, self.request)
-        if self._fault is not None and response is not None and self._fault.changes_response:
-            response = self._fault.with_error((yield from decoded_response(response, self.route, version)))
+        if self._fault is not None and self._fault.changes_response:
+            decoded = None if response is None else (yield from decoded_response(response, self.route, version))
+            response = self._fault.with_error(decoded)
         return response  # type: ignore[no-any-return]
 
     def _throttle(self, response: Response) -> Response:

@@ -121,6 +121,8 @@ class Dispatcher:
             return [response_prefix(len(result), correlation_id, version >= route.tagged_from) + result]
         if result is None:
             return []
+        if (watch := self._broker.request_counts.watch) is not None:
+            watch(header.context, result)
         if isinstance(result, Message):
             if route.is_short(result):
                 with suppress(ProtocolError):  # below it becomes an error that can be sent

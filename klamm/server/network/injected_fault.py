@@ -1,29 +1,38 @@
-"""What a fault rule (`klamm/faults`) does to a request in a broker. The proxy does the same on the way to it."""
+"""What fault rules (`klamm/faults`) do to the requests of a broker. The proxy does the same on the way to it."""
 
 from __future__ import annotations
 
+from collections import Counter
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from weakref import WeakSet
 
 from klamm.faults import rules
 from klamm.faults.effects import effect_on
 from klamm.faults.injected_errors import inject_error, injected_response
-from klamm.faults.rule_set import RuleSet
-from klamm.kproto.apis import APIS
+from klamm.faults.items import items_text
+from klamm.faults.rule_set import Candidate, RuleSet, decide
+from klamm.faults.sessions import Sessions
+from klamm.kproto import apis
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.uuids import uuid_text
 from klamm.runtime.reply import Reply
+from klamm.runtime.steps import waited
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Collection, Sequence
 
+    from klamm.faults.item_errors import ItemErrors
     from klamm.faults.rules import Rule
+    from klamm.faults.sessions import Key
     from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.network.connection import Connection
     from klamm.server.network.responses import Encoded
+
+_MISSES_MAX: Final = 20
 
 
 class _Request(NamedTuple):
@@ -38,7 +47,7 @@ class _Request(NamedTuple):
         return self.message
 
 
-class _TopicNames(NamedTuple):
+class ImageNames(NamedTuple):
     """A `TopicLookup`."""
 
     broker: Broker
@@ -48,62 +57,219 @@ class _TopicNames(NamedTuple):
         return uuid_text(topic_id) if topic is None else topic.name
 
 
+def faults_of(broker: Broker) -> BrokerFaults:
+    return (broker.policies and broker.policies.faults) or BrokerFaults(broker)
+
+
 def set_rules(broker: Broker, given: Sequence[Rule]) -> None:
     """Apply these rules to the requests of clients from now on. They are from `broker_rules`."""
-    broker.change_policies(faults=RuleSet(given, broker.entropy, _TopicNames(broker)) if given else None)
+    faults_of(broker).replace(given)
 
 
-def fault_for(faults: RuleSet, broker: Broker, context: RequestContext, request: Message) -> InjectedFault | None:
-    matched = _Request(context.api_key, context.api_version, context.client_id, request)
-    rule = faults.select(context.connection_id, matched)
-    return None if rule is None else InjectedFault(rule, broker, matched)
+def hold_clients(broker: Broker) -> Callable[[], None]:
+    """Hold all requests of clients, but not of nodes, until the result is called. Rules apply to them after that."""
+    return faults_of(broker).hold_clients()
+
+
+class _State:
+    """What a broker keeps for one rule. Requests that it did not match are texts in `near_misses` and `others`."""
+
+    def __init__(self) -> None:
+        self.held: set[Reply[None]] = set()
+        self.near_misses: dict[str, None] = {}
+        self.others: dict[str, None] = {}
+
+
+class BrokerFaults:
+    """The rules of one broker. `decide` counts a request: here, or in the process that counts for the cluster."""
+
+    def __init__(self, broker: Broker) -> None:
+        self.broker = broker
+        self.decide: Callable[[list[Candidate]], list[Candidate] | Reply[list[Candidate]]] = decide
+        self.underway = Counter[int]()
+        """By the id of the rule: hits whose requests are still being handled."""
+        self.lost = WeakSet["Connection"]()
+        """Closed by a rule in place of a request. The server must not get the later ones either."""
+        self._rules = RuleSet((), broker.entropy, ImageNames(broker), Sessions(self._session))
+        self._states: dict[Rule, _State] = {}
+        self._admitted: Reply[None] | None = None
+        self._has_had_rules = False
+
+    @property
+    def rules(self) -> list[Rule]:
+        return self._rules.rules
+
+    def replace(self, given: Sequence[Rule]) -> None:
+        """What the other rules hold or delay is released."""
+        before, self._has_had_rules = self._states, True
+        self._rules.replace(given)
+        self._states = {rule: before.pop(rule) if rule in before else _State() for rule in given}
+        self._publish()
+        for held in [held for state in before.values() for held in state.held]:
+            self.broker.runtime.steps.queue(partial(held.resolve, None))
+
+    def hold_clients(self) -> Callable[[], None]:
+        admitted = self._admitted = self._admitted or Reply()
+        self._publish()
+
+        def release() -> None:
+            self._admitted = None
+            self._publish()
+            admitted.resolve(None)
+
+        return release
+
+    def _publish(self) -> None:
+        """New policies, so that `may_match` is called again for the next request of each client and API."""
+        self.broker.change_policies(faults=self if self._has_had_rules or self._admitted is not None else None)
+
+    def may_match(self, context: RequestContext) -> bool:
+        """Whether requests with this header need `fault_for`."""
+        header = context.api_key, context.api_version, context.client_id, context.connection_id, self.broker.node_id
+        is_needed = context.api_key == apis.SHARE_FETCH and context.connection_id in self._rules.sessions.left_out
+        for rule, state in self._states.items():
+            if rule.matches_header(*header):
+                is_needed = True
+            else:
+                is_near = rule.api_keys is None or context.api_key in rule.api_keys
+                self._note(state.near_misses if is_near else state.others, context)
+        return is_needed or self._admitted is not None
+
+    def _note(self, misses: dict[str, None], context: RequestContext, items: str = "") -> None:
+        if len(misses) < _MISSES_MAX:
+            request = f"{apis.APIS[context.api_key].name} v{context.api_version} from {context.client_id}"
+            misses[f"{request} at node {self.broker.node_id}{items and ': '}{items}"] = None
+
+    def misses(self, rule: Rule) -> tuple[list[str], list[str]]:
+        """Requests that a rule did not match: those of its APIs, and others."""
+        return list(self._states[rule].near_misses), list(self._states[rule].others)
+
+    def _session(self, request: Any) -> Collection[Key] | None:
+        if request.__schema__.key == apis.FETCH:
+            return self.broker.fetch_sessions.partitions(request.session_id)
+        return None
+
+    def forget_connection(self, connection_id: int) -> None:
+        self._rules.sessions.forget_connection(connection_id)
+
+    def fault_for(
+        self, context: RequestContext, message: Message, connection: Connection | None
+    ) -> Work[InjectedFault | None]:
+        """Raises ProtocolError if the connection is to be closed."""
+        if self._admitted is not None:
+            yield self._admitted
+            yield  # in turns, as there may be many
+        if connection in self.lost:
+            raise ProtocolError("a fault rule has closed the connection")
+        request = _Request(context.api_key, context.api_version, context.client_id, message)
+        match = self._rules.match(context.connection_id, request, self.broker.node_id)
+        for rule in match.missed:
+            if not rule.applied and len(misses := self._states[rule].near_misses) < _MISSES_MAX:
+                self._note(misses, context, items_text(match.items))
+        applied = (yield from waited(self.decide(match.candidates))) if match.candidates else []
+        if not applied and not match.is_repaired:
+            return None
+        items = self._rules.item_errors(context.connection_id, match, request.version, applied)
+        if items is not None and request.api_key == apis.SHARE_FETCH:
+            self._publish()  # the next request repairs the session, also if the rule is gone
+        request = request._replace(message=match.request or message)
+        return InjectedFault(self, [each.rule for each in applied], request, items, connection)
+
+    def hold(self, rule: Rule, delay_ms: float | None) -> Work[None]:
+        """Wait until the rule is removed, or the delay is over."""
+        if (state := self._states.get(rule)) is None:
+            return
+        held = Reply[None]()
+        state.held.add(held)
+        timer = None if delay_ms is None else self.broker.clock.call_later(delay_ms, partial(held.resolve, None))
+        yield held
+        state.held.discard(held)
+        if timer is not None:
+            timer.cancel()
 
 
 class InjectedFault:
-    """The fault of one request. All methods raise ProtocolError if the connection is to be closed."""
+    """The fault of one request. All methods raise ProtocolError if the connection is to be closed.
 
-    def __init__(self, rule: Rule, broker: Broker, request: _Request) -> None:
-        self._rule, self._broker, self._request = rule, broker, request
+    `applied` has several rules if they have errors for different items, and none if only a session is repaired.
+    """
+
+    def __init__(
+        self,
+        faults: BrokerFaults,
+        applied: Sequence[Rule],
+        request: _Request,
+        items: ItemErrors | None,
+        connection: Connection | None,
+    ) -> None:
+        self._faults, self._request, self._items, self._connection = faults, request, items, connection
+        self._rule = applied[0] if applied else None
         self.own_response: Message | None = None
         """The response with the rule's error, if the handler does not get the request."""
+        self._underway = Counter(rule.id for rule in applied)
+        faults.underway += self._underway
 
-    def on_request(self, size: int) -> Work[bool]:
-        """Whether the handler gets the request."""
-        rule, request = self._rule, self._request
+    def has_struck(self) -> None:
+        """The request has got as far as its rule lets it. Can be called again."""
+        self._faults.underway -= self._underway
+        self._underway.clear()
+
+    def on_request(self, size: int) -> Work[Message | None]:
+        """What the handler gets of the request."""
+        rule, (api_key, version, _, message) = self._rule, self._request
+        if rule is None:
+            return message
         if rule.do != rules.ERROR:
-            return rule.side == rules.RESPONSE or bool((yield from self._sent([bytes(size + 4)], None)))
+            is_passed = rule.side == rules.RESPONSE or (yield from self._sent(rule, [bytes(size + 4)]))
+            return message if is_passed else None
+        if self._items is not None and self._items.rest is not None:
+            return self._items.rest
         if not rule.is_forwarded:
-            if getattr(request.message, "acks", None) == 0:  # as in Kafka, there is no other way to report an error
-                raise self._closing()
-            self.own_response = injected_response(request.message, APIS[request.api_key], request.version, rule.error)
-        return self.own_response is None
+            if getattr(message, "acks", None) == 0:  # as in Kafka, there is no other way to report an error
+                raise _closing(rule)
+            if self._items is None:
+                self.own_response = injected_response(message, apis.APIS[api_key], version, rule.error)
+            else:
+                self.own_response = self._items.added_to(None)
+        return message if self.own_response is None else None
 
     @property
     def changes_response(self) -> bool:
-        return self._rule.do == rules.ERROR and self.own_response is None
+        return self._rule is not None and self._rule.do == rules.ERROR and self.own_response is None
 
-    def with_error(self, response: Message) -> Message:
+    def with_error(self, response: Message | None) -> Message | None:
         """A copy, as handlers may keep parts of their responses."""
+        assert self._rule is not None
+        if response is None:
+            if self._items is not None and self._items.withheld is not None:
+                raise _closing(self._rule)
+            return None
         response = type(response).decode(response.encode(self._request.version), self._request.version)
+        if self._items is not None:
+            return self._items.added_to(response)
         inject_error(response, self._rule.error)
         return response
 
-    def on_response_bytes(self, chunks: Encoded, connection: Connection | None) -> Work[Encoded]:
+    def on_response_bytes(self, chunks: Encoded) -> Work[Encoded]:
         """What the client gets of the response."""
-        return (yield from self._sent(chunks, connection)) if chunks and self._rule.side == rules.RESPONSE else chunks
+        if chunks and self._rule is not None and self._rule.side == rules.RESPONSE:
+            return (yield from self._sent(self._rule, chunks))
+        return chunks
 
-    def _sent(self, chunks: Encoded, connection: Connection | None) -> Work[Encoded]:
-        effect = effect_on(self._rule, chunks, self._broker.entropy)
+    def _sent(self, rule: Rule, chunks: Encoded) -> Work[Encoded]:
+        self.has_struck()
+        effect, connection = effect_on(rule, chunks, self._faults.broker.entropy), self._connection
         delay_ms = 1000 * sum(map(len, chunks)) / effect.bytes_per_s if effect.bytes_per_s else effect.delay_ms
-        if delay_ms:
-            delay: Reply[None] = Reply()
-            self._broker.clock.call_later(delay_ms, partial(delay.resolve, None))
-            yield delay
+        if delay_ms or effect.is_held:
+            yield from self._faults.hold(rule, delay_ms or None)
         if effect.closes_connection:
-            if connection is not None and effect.chunks:
+            if connection is not None and rule.side == rules.REQUEST:
+                self._faults.lost.add(connection)
+            elif connection is not None and effect.chunks:
                 connection.send(list(effect.chunks))
-            raise self._closing()
+            raise _closing(rule)
         return list(effect.chunks)
 
-    def _closing(self) -> ProtocolError:
-        return ProtocolError(f"the fault rule {self._rule.name} applies")
+
+def _closing(rule: Rule) -> ProtocolError:
+    return ProtocolError(f"the fault rule {rule.name} applies")

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 from klamm.server.network.request_counts import is_node
 
 if TYPE_CHECKING:
-    from klamm.faults.rule_set import RuleSet
     from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
     from klamm.server.network.call import Call
+    from klamm.server.network.injected_fault import BrokerFaults
     from klamm.server.quotas.throttle import ClientQuotas
     from klamm.server.security.permissions import Authorizer
 
@@ -34,7 +34,7 @@ class Policies(NamedTuple):
 
     authorizer: Authorizer | None = None
     quotas: ClientQuotas | None = None
-    faults: RuleSet | None = None
+    faults: BrokerFaults | None = None
     observers: tuple[Observer, ...] = ()
 
     def of(self, context: RequestContext) -> Policies:

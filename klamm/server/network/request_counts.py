@@ -3,7 +3,12 @@
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from klamm.kproto.request import RequestContext
 
 _FETCHER: Final = re.compile(r"broker-\d+-fetcher-\d+")
 """The client id of a follower, in Kafka as well."""
@@ -25,6 +30,11 @@ class RequestCounts:
 
     def __init__(self) -> None:
         self.by_key: dict[tuple[int, int, bool], RequestCount] = {}
+        self.watch: Callable[[RequestContext, object], None] | None = None
+        """Gets the result of each request: a response, a Reply with one, or the error that closes the connection.
+
+        Unlike an `Observer` it leaves requests on the shortcut, and misses the responses that are encoded already.
+        """
 
     def of(self, api_key: int, version: int, client_id: str | None) -> RequestCount:
         """The counter for requests with this header."""

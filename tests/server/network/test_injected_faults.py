@@ -7,12 +7,12 @@ import pytest
 
 from compat.harness.waiting import eventually
 from klamm.faults.rules import RuleError, broker_rules, parse_rule
-from klamm.kproto import errors
+from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.server.network.broker_channels import BrokerChannels
-from klamm.server.network.injected_fault import set_rules
+from klamm.server.network.injected_fault import hold_clients, set_rules
 from tests.served_node import served_node
 
 
@@ -140,5 +140,19 @@ async def test_requests_between_nodes_meet_no_rule(served, monkeypatch, client_i
 
 @pytest.mark.parametrize("text", ["do=hold", "do=cut,bytes=1,side=request", "do=garble,bytes=1,side=request"])
 def test_what_only_the_proxy_can_do(text):
-    with pytest.raises(RuleError, match="needs klamm proxy"):
-        broker_rules([text])
+    with pytest.raises(RuleError, match="klamm proxy"):
+        broker_rules([text], can_release=False)
+
+
+async def test_clients_are_held_until_their_release(served, monkeypatch):
+    monkeypatch.setattr(BrokerChannels, "local", lambda *_: None)
+    broker = served.node.broker
+    release, count = hold_clients(broker), broker.request_counts.of(apis.PRODUCE, 12, "test")
+    waiting = [asyncio.ensure_future(by_socket(served)) for _ in range(3)]
+    await eventually(lambda: count.requests == 3)
+    channel = broker.brokers.open(broker.node_id, "klamm-node-markers", 30_000)
+    await channel.send(MetadataRequest()).future()
+    channel.close()
+    assert end(served) == 0 and not any(each.done() for each in waiting)
+    release()
+    assert (await asyncio.gather(*waiting), end(served), broker.policies.faults) == ([errors.NONE] * 3, 3, None)

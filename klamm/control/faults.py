@@ -1,0 +1,279 @@
+"""The controls `fault` and `clear`, and the wait for the hits of a rule.
+
+The `Ledger` has the rules and their counts. Brokers in this process share its `Rule` objects. One in a child process
+has copies, and sends each request that they match here to be counted, through a call that is always pending. So `times`
+and `nth` hold for the whole cluster, and the counts do not end with a node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import os
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
+from klamm.control.inside import Inside
+from klamm.control.order import Controlled, Node, Order
+from klamm.faults import rules
+from klamm.faults.items import Item
+from klamm.faults.rule_set import Candidate, decide
+from klamm.faults.rules import Rule, RuleError
+from klamm.kproto.errors import KafkaError
+from klamm.runtime.entropy import SystemEntropy
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Work
+from klamm.server.network.injected_fault import faults_of
+
+_RULES_MAX: Final = 1000
+_REMOVED_MAX: Final = 1000
+"""The counts of so many removed rules are kept."""
+_SHOWN_MAX: Final = 10
+_POLL_MS: Final = 10
+
+_Candidates = list[tuple[int, frozenset[Item] | None]]
+"""By the ids of their rules, for the way between processes."""
+
+
+async def fault(order: Order, /, *, do: str, **keys: Any) -> dict[str, Any]:
+    """Without `times` the rule applies once, unless it has `nth` or only counts."""
+    try:
+        rule = rules.checked_rule({"do": do, **keys})
+    except RuleError as error:
+        raise ControlError(BAD_ARGUMENT, str(error)) from None
+    if "times" not in keys and rule.nth is None and rule.do != rules.COUNT:
+        rule.times = 1
+    brokers = [node.serving.node_id for node in _brokers(order.cluster)]
+    if rule.nodes is not None and not any(node_id in rule.nodes for node_id in brokers):
+        known = ", ".join(map(str, brokers))
+        raise ControlError(NOT_FOUND, f"there is no broker {keys['node']} under control; the brokers are {known}")
+    if rule.nodes is None and any(node.is_ready for node in _brokers(order.cluster)):
+        await order.until(order.require_all_brokers)
+    ledger = order.cluster.kept(Ledger)
+    if len(ledger.active) >= _RULES_MAX:
+        raise ControlError(CONFLICT, f"there are {_RULES_MAX} fault rules already: clear some")
+    ledger.add(rule)
+    await ledger.install(order.cluster)
+    return {"id": rule.id}
+
+
+async def clear(order: Order, *, id: int | None = None) -> dict[str, Any]:
+    """A rule can be cleared again."""
+    ledger = order.cluster.kept(Ledger)
+    chosen = list(ledger.active) if id is None else [ledger.rule(id)]
+    await ledger.remove(order.cluster, chosen)
+    return {"hits": sum(rule.applied for rule in chosen), "rules": [ledger.shown(rule) for rule in chosen]}
+
+
+async def wait_for_hits(order: Order, fault_id: int, hits: int) -> dict[str, Any]:
+    """A hit counts when the fault has happened: a request whose response is lost or held has taken effect."""
+    ledger = order.cluster.kept(Ledger)
+    rule = ledger.rule(fault_id)
+
+    async def attempt() -> dict[str, Any]:
+        applied = rule.applied
+        underway = await ledger.look(order.cluster, [rule])
+        shown = ledger.shown(rule)
+        if applied - underway >= hits:
+            return shown
+        if rule.applied < hits and (rule.is_used_up or rule not in ledger.active):
+            state = "is used up" if rule in ledger.active else "has been removed"
+            raise ControlError(CONFLICT, f"{shown['text']}; it {state}, and cannot reach {hits}", shown)
+        raise NotYet(shown["text"] + f", of which {underway} still lack a response" * bool(underway), shown)
+
+    return await order.until(attempt)
+
+
+async def adopt(cluster: Controlled, texts: Sequence[str]) -> None:
+    """Count the rules of the start for the whole cluster from now on. Their ids are 1, 2, and so on."""
+    ledger = cluster.kept(Ledger)
+    ledger.of_start = texts
+    for rule in rules.broker_rules(texts):
+        ledger.add(rule)
+    for counts in await _on_running(cluster, _counts):  # clients can come before all nodes are ready
+        for rule, (matched, applied) in zip(ledger.active, counts, strict=False):
+            rule.matched, rule.applied = rule.matched + matched, rule.applied + applied
+    await ledger.install(cluster)
+
+
+def _brokers(cluster: Controlled) -> list[Node]:
+    return [node for node in cluster.nodes.values() if "broker" in node.serving.roles]
+
+
+async def _on_running(cluster: Controlled, function: Callable[..., Any], *arguments: Any) -> list[Any]:
+    """The results inside the brokers that run, if any do."""
+
+    async def results(node: Node) -> list[Any]:
+        with contextlib.suppress(KafkaError):
+            return [await node.call(function, arguments)]
+        return []
+
+    return [each for of_node in await asyncio.gather(*map(results, _brokers(cluster))) for each in of_node]
+
+
+class Ledger:
+    """The rules of a cluster. `active`: in their order. `of_start`: the texts of the first ones."""
+
+    def __init__(self) -> None:
+        self.active: list[Rule] = []
+        self.of_start: Sequence[str] = ()
+        self.known: dict[int, Rule] = {}
+        """With those that have been removed."""
+        self.earlier_hits: dict[int, int] = {}
+        """Those of the rules of the start before the last reset."""
+        self._ids = itertools.count(1)
+        self._misses: dict[int, tuple[dict[str, None], dict[str, None]]] = {}
+        self._counting: list[asyncio.Task[None]] = []
+
+    def add(self, rule: Rule, rule_id: int | None = None) -> None:
+        rule.id = rule_id or next(self._ids)
+        rule.seed_from(SystemEntropy())
+        self.active.append(rule)
+        self.known[rule.id] = rule
+        if len(self.known) > _RULES_MAX + _REMOVED_MAX:
+            kept = {each.id for each in self.active}
+            oldest = next(key for key in self.known if key not in kept and key > len(self.of_start))
+            del self.known[oldest]
+            self._misses.pop(oldest, None)
+
+    def rule(self, rule_id: int) -> Rule:
+        """Raises ControlError."""
+        if rule_id not in self.known:
+            raise ControlError(NOT_FOUND, f"there is no fault rule {rule_id}")
+        return self.known[rule_id]
+
+    async def remove(self, cluster: Controlled, chosen: Sequence[Rule]) -> None:
+        await self.look(cluster, chosen)
+        self.active[:] = [rule for rule in self.active if rule not in chosen]
+        await self.install(cluster)
+
+    async def _reset(self, order: Order) -> None:
+        await self.remove(order.cluster, list(self.active))
+        for rule_id, rule in enumerate(rules.broker_rules(self.of_start), 1):
+            self.earlier_hits[rule_id] = self.earlier_hits.get(rule_id, 0) + self.known[rule_id].applied
+            self.add(rule, rule_id)
+        await self.install(order.cluster)
+
+    async def install(self, cluster: Controlled) -> None:
+        """Give the brokers the active rules. One that starts later gets those that are active then."""
+        cluster.on_reset["faults"] = self._reset
+        cluster.repeated["faults"] = _install, (self.active, os.getpid())
+        are_copies = await _on_running(cluster, _install, self.active, os.getpid())
+        if any(are_copies) or not are_copies:
+            self._counting = self._counting or [
+                asyncio.ensure_future(self._count_for(cluster, node)) for node in _brokers(cluster)
+            ]
+
+    async def _count_for(self, cluster: Controlled, node: Node) -> None:
+        """Count the requests of a broker in a child process, until the event loop ends."""
+        decisions: list[_Decision] = []
+        while True:
+            try:
+                decisions = list(map(self._decide, await node.call(_exchange, [decisions])))
+            except KafkaError:  # it is not running
+                decisions, pause = [], Reply[None]()
+                cluster.clock.call_later(_POLL_MS, partial(pause.resolve, None))
+                await pause
+
+    def _decide(self, matched: _Candidates) -> _Decision:
+        active = {rule.id: rule for rule in self.active}
+        candidates = [Candidate(active[rule_id], items) for rule_id, items in matched if rule_id in active]
+        applied = [(rule.id, items) for rule, items in decide(candidates)]
+        return _Decision(applied, [rule.id for rule, _ in candidates if rule.is_used_up])
+
+    async def look(self, cluster: Controlled, chosen: Sequence[Rule]) -> int:
+        """Collect what the brokers have seen for `shown`. Returns how many hits are still being handled."""
+        underway = 0
+        for rows in await _on_running(cluster, _look, [rule.id for rule in chosen]):
+            for rule_id, count, near_misses, others in rows:
+                underway += count
+                kept = self._misses.setdefault(rule_id, ({}, {}))
+                kept[0].update(dict.fromkeys(near_misses))
+                kept[1].update(dict.fromkeys(others))
+        return underway
+
+    def shown(self, rule: Rule) -> dict[str, Any]:
+        """`saw`: requests that it did not match; those of its APIs, if there were any."""
+        near_misses, others = self._misses.get(rule.id, ({}, {}))
+        saw = list(near_misses or others)[:_SHOWN_MAX]
+        text = f"fault {rule.id} ({rule.name}) "
+        if rule.applied:
+            text += f"has {rule.applied} hit{'s' * (rule.applied != 1)}"
+        elif rule.matched:
+            text += f"never applied: it matched {rule.matched} request{'s' * (rule.matched != 1)}, "
+            text += "but nth, probability or an earlier rule passed over them"
+        else:
+            text += (
+                f"never applied; the brokers saw {'instead: ' + '; '.join(saw) if saw else 'no request of a client'}"
+            )
+        counted = {"id": rule.id, "rule": rule.name, "hits": rule.applied, "is_optional": rule.is_optional}
+        return {**counted, "saw": saw, "text": text}
+
+
+# -- inside a broker --
+
+
+class _Decision(NamedTuple):
+    """`used_up`: the ids of the rules that need not be counted any more."""
+
+    applied: _Candidates
+    used_up: list[int]
+
+
+class _Undecided:
+    """The requests of a broker in a child process that wait to be counted."""
+
+    def __init__(self, _: object) -> None:
+        self.unsent: list[tuple[list[Candidate], Reply[list[Candidate]]]] = []
+        self.sent: list[tuple[list[Candidate], Reply[list[Candidate]]]] = []
+        self.arrival = Reply[None]()
+        self.used_up: set[int] = set()
+
+    def decide(self, candidates: list[Candidate]) -> list[Candidate] | Reply[list[Candidate]]:
+        if all(rule.id in self.used_up for rule, _ in candidates):
+            return []
+        reply = Reply[list[Candidate]]()
+        self.unsent.append((candidates, reply))
+        self.arrival.resolve(None)
+        return reply
+
+
+def _install(inside: Inside, active: Sequence[Rule], owner_pid: int) -> Work[bool]:
+    """Returns whether the rules are copies."""
+    faults, is_child = faults_of(inside.broker), os.getpid() != owner_pid
+    if is_child:
+        undecided, installed = inside.kept(_Undecided), {rule.id: rule for rule in faults.rules}
+        undecided.used_up &= {rule.id for rule in active}
+        faults.decide = undecided.decide
+        active = [installed.get(rule.id, rule) for rule in active]
+    faults.replace(active)
+    yield  # what was held goes on first
+    return is_child
+
+
+def _exchange(inside: Inside, decisions: Sequence[_Decision]) -> Work[list[_Candidates]]:
+    """Takes the decisions on the last requests, and returns the next requests once there are any."""
+    undecided = inside.kept(_Undecided)
+    for (candidates, reply), (applied, used_up) in zip(undecided.sent, decisions, strict=False):
+        by_id = {rule.id: rule for rule, _ in candidates}
+        undecided.used_up.update(used_up)
+        reply.resolve([Candidate(by_id[rule_id], items) for rule_id, items in applied])
+    if not undecided.unsent:
+        undecided.arrival = Reply()
+        yield undecided.arrival
+    undecided.sent, undecided.unsent = undecided.unsent, []
+    return [[(rule.id, items) for rule, items in candidates] for candidates, _ in undecided.sent]
+
+
+def _counts(inside: Inside) -> Work[list[tuple[int, int]]]:
+    yield
+    return [(rule.matched, rule.applied) for rule in faults_of(inside.broker).rules]
+
+
+def _look(inside: Inside, rule_ids: Sequence[int]) -> Work[list[tuple[int, int, list[str], list[str]]]]:
+    yield
+    faults = faults_of(inside.broker)
+    return [(rule.id, faults.underway[rule.id], *faults.misses(rule)) for rule in faults.rules if rule.id in rule_ids]

@@ -1,0 +1,120 @@
+"""Errors for some items of a request. The server gets the other items, and the errors are added to its response."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from copy import copy
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.faults.injected_errors import ERROR_FIELDS, ITEM_ERRORS, has_error_field, inject_error, injected_response
+from klamm.faults.items import Item, item_arrays, part_of, partition_of, topic_of
+from klamm.kproto import apis, errors
+from klamm.kproto.catalog import message_class
+
+if TYPE_CHECKING:
+    from klamm.faults.rules import Rule
+    from klamm.kproto.message_summary import TopicLookup
+    from klamm.kproto.schema import Message, Struct
+
+_WIDE_ERRORS: Final = frozenset(
+    {
+        *errors.LOST_FETCH_SESSION, errors.SHARE_SESSION_NOT_FOUND, errors.INVALID_SHARE_SESSION_EPOCH,
+        errors.SHARE_SESSION_LIMIT_REACHED, errors.REBOOTSTRAP_REQUIRED, errors.NOT_CONTROLLER,
+        errors.CLUSTER_AUTHORIZATION_FAILED, errors.COORDINATOR_LOAD_IN_PROGRESS, errors.COORDINATOR_NOT_AVAILABLE,
+        errors.NOT_COORDINATOR, errors.GROUP_AUTHORIZATION_FAILED, errors.GROUP_ID_NOT_FOUND, errors.NON_EMPTY_GROUP,
+        errors.UNKNOWN_MEMBER_ID, errors.STALE_MEMBER_EPOCH,
+    }
+)  # fmt: skip
+"""Errors of a session, a group or a node. If the response has a field for that, clients expect them nowhere else."""
+SENT_WITHOUT_ITEMS: Final = frozenset({apis.METADATA, apis.FETCH, apis.SHARE_FETCH, apis.SHARE_ACKNOWLEDGE})
+"""The server gets these also if all their items fail: it lists the brokers, or counts the requests of a session."""
+_WITH_GROUP_ERRORS: Final = (apis.OFFSET_FETCH, apis.DESCRIBE_SHARE_GROUP_OFFSETS)
+_IDS: Final = ("group_id", "transactional_id", "key", "producer_id", "resource_type", "resource_name")
+
+
+def failing_items(rule: Rule, request: Message, version: int, items: Sequence[Item]) -> frozenset[Item] | None:
+    """The items of a request that get the error of a rule; None if the request fails as a whole."""
+    key, is_wide = request.__schema__.key, rule.error in _WIDE_ERRORS
+    fields = [field for field in _response_class(key).__schema__.fields if field.exists_in(version)]
+    if (
+        key == apis.DESCRIBE_LOG_DIRS  # its errors are those of directories
+        or not item_arrays(request)
+        or not any(field.array and field.struct and has_error_field(field.struct, version) for field in fields)
+        or (is_wide and any(field.name in ERROR_FIELDS for field in fields))
+    ):
+        return None
+    failing = frozenset(filter(rule.matches_item, items))
+    if is_wide and key in _WITH_GROUP_ERRORS:
+        groups = {item.group for item in failing}
+        return frozenset(item for item in items if item.group in groups)
+    is_for_items = rule.names_topics or (key in SENT_WITHOUT_ITEMS and rule.error in ITEM_ERRORS)
+    return failing if is_for_items or not failing.issuperset(items) else None
+
+
+class ItemErrors:
+    """The errors of one request. `whole` is that request with the partitions of its session.
+
+    `rest`: what the server gets, or None. `withheld`: the part that it must not apply, or None.
+    """
+
+    def __init__(
+        self,
+        request: Any,
+        whole: Message,
+        version: int,
+        failing: Sequence[tuple[Rule, frozenset[Item]]],
+        names: TopicLookup,
+    ) -> None:
+        api = apis.APIS[request.__schema__.key]
+        self._names, self._class = names, _response_class(api.key)
+        self._order = injected_response(whole, api, version, errors.UNKNOWN_SERVER_ERROR, at="topics")
+        self._errors: list[tuple[Rule, Message | None]] = []
+        for rule, items in failing:
+            part = part_of(whole, names, items.__contains__)
+            assert part is not None
+            is_deep = rule.names_topics and rule.error not in _WIDE_ERRORS
+            failed = injected_response(part, api, version, rule.error, at="topics" if is_deep else "items")
+            self._errors.append((rule, failed))
+        withheld = {item for rule, items in failing if not rule.is_forwarded for item in items}
+        self.withheld = part_of(whole, names, withheld.__contains__)
+        # A Fetch changes nothing but its session, which must go on.
+        rest = copy(request) if api.key == apis.FETCH else part_of(request, names, lambda item: item not in withheld)
+        if rest is None and api.key in SENT_WITHOUT_ITEMS and version > 0:  # to Metadata v0, no topics are all
+            rest = copy(request)
+            rest.topics = []
+        if rest is not None and api.key in (apis.FETCH, apis.SHARE_FETCH):
+            rest = copy(rest)
+            rest.max_wait_ms = 0  # as in Kafka, an error ends the wait
+        self.rest: Message | None = rest
+
+    def added_to(self, response: Message | None) -> Message:
+        """Changes the response to `rest`, which is None without one."""
+        response = response or self._class()
+        if not getattr(response, "error_code", errors.NONE):
+            for rule, failed in self._errors:
+                self._merge(rule, response, failed, self._order)
+        return response
+
+    def _merge(self, rule: Rule, into: Struct, failed: Any, order: Any) -> None:
+        """The results are in the order of the request, as some clients rely on that."""
+        for field in into.__schema__.fields:
+            if not (field.array and field.struct and getattr(failed, field.name, None)):
+                continue
+            rows = {self._identity(row): row for row in getattr(into, field.name) or ()}
+            ordered = {self._identity(row): row for row in getattr(order, field.name, ())}
+            for row in getattr(failed, field.name):
+                key = self._identity(row)
+                if key in rows and not any(getattr(row, name, 0) for name in ERROR_FIELDS):
+                    self._merge(rule, rows[key], row, ordered.get(key))
+                elif key in rows and rule.is_forwarded:
+                    inject_error(rows[key], rule.error, is_top=False)
+                else:
+                    rows[key] = row
+            setattr(into, field.name, [rows[key] for key in {**ordered, **rows} if key in rows])
+
+    def _identity(self, row: Struct) -> tuple[Any, ...]:
+        return topic_of(row, self._names), partition_of(row), *(getattr(row, name, None) for name in _IDS)
+
+
+def _response_class(api_key: int) -> type[Message]:
+    return message_class(f"{apis.APIS[api_key].name}Response")

@@ -1,0 +1,128 @@
+"""The items of a request: its partitions, topics, groups and transactional ids.
+
+Fields are recognized by the names that Kafka's schemas give them, so this works for all APIs and versions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from copy import copy
+from functools import cache
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+
+from klamm.kproto.message_summary import topics_text
+from klamm.kproto.schema import ZERO_UUID, Struct
+
+if TYPE_CHECKING:
+    from klamm.kproto.fields import Schema
+    from klamm.kproto.message_summary import TopicLookup
+
+S = TypeVar("S", bound=Struct)
+
+_ARRAYS: Final = {
+    **dict.fromkeys(("topics", "topic_data", "topic_names", "topic_partitions", "v3_and_below_topics"), "topic"),
+    **dict.fromkeys(("partitions", "partition_data", "partition_indexes"), "partition"),
+    **dict.fromkeys(("groups", "groups_names", "group_ids"), "group"),
+    **dict.fromkeys(("transactions", "transactional_ids"), "transactional_id"),
+    "coordinator_keys": "key",
+    "resources": "resource",
+    **dict.fromkeys(("markers", "dirs", "directories"), ""),
+}
+"""The arrays with items -> what their elements are."""
+_KEY_TYPES: Final = {0: "group", 1: "transactional_id"}
+_RESOURCE_TYPES: Final = {2: "topic", 32: "group"}
+
+
+class Item(NamedTuple):
+    """The smallest thing that a request names, with all that it belongs to."""
+
+    group: str | None = None
+    transactional_id: str | None = None
+    topic: str | None = None
+    partition: int | None = None
+
+
+def items_of(request: Struct, names: TopicLookup) -> list[Item]:
+    """At least one: a request without arrays is its own item."""
+    items: list[Item] = []
+    part_of(request, names, lambda item: bool(items.append(item)))  # type: ignore[func-returns-value]
+    return items
+
+
+def part_of(request: S, names: TopicLookup, is_kept: Callable[[Item], bool]) -> S | None:
+    """The request with only some of its items; None if there are none. The request itself is not changed."""
+    key_kind = _KEY_TYPES.get(getattr(request, "key_type", -1), "")
+
+    def part(element: Any, kind: str, outer: Item) -> Any:
+        item = _item(element, key_kind if kind == "key" else kind, outer, names)
+        arrays = item_arrays(element)
+        if not arrays:
+            return element if is_kept(item) else None
+        kept = copy(element)
+        for name in arrays:
+            parts = (part(each, _ARRAYS[name], item) for each in getattr(element, name))
+            setattr(kept, name, [each for each in parts if each is not None])
+        return kept if any(getattr(kept, name) for name in arrays) else None
+
+    key = getattr(request, "key", "")
+    kept: S | None = part(request, "", _item(key, key_kind, Item(), names) if key else Item())
+    return kept
+
+
+def item_arrays(element: Any) -> list[str]:
+    """The names of its arrays that have items."""
+    return (
+        [name for name in _arrays_of(element.__schema__) if getattr(element, name)]
+        if isinstance(element, Struct)
+        else []
+    )
+
+
+@cache
+def _arrays_of(schema: Schema) -> tuple[str, ...]:
+    return tuple(field.name for field in schema.fields if field.array and field.name in _ARRAYS)
+
+
+def _item(element: Any, kind: str, outer: Item, names: TopicLookup) -> Item:
+    """`outer` with what an element of an array adds to it."""
+    own: dict[str, Any] = {kind: element}
+    if kind == "resource":
+        own = {_RESOURCE_TYPES.get(element.resource_type, ""): element.resource_name}
+    elif kind == "topic" and isinstance(element, Struct):
+        own = {kind: topic_of(element, names)}
+    elif kind == "partition" and isinstance(element, Struct):
+        own = {kind: partition_of(element)}
+    elif isinstance(element, Struct):
+        own = {
+            "group": _first(element, "group_id"),
+            "transactional_id": _first(element, "transactional_id", "v3_and_below_transactional_id"),
+        }
+    return outer._replace(**{name: value for name, value in own.items() if name and value is not None})
+
+
+def topic_of(element: Struct, names: TopicLookup) -> str | None:
+    topic_id = getattr(element, "topic_id", ZERO_UUID)
+    return _first(element, "name", "topic", "topic_name") or (None if topic_id == ZERO_UUID else names.name(topic_id))
+
+
+def partition_of(element: Struct) -> int | None:
+    values = (getattr(element, name, None) for name in ("partition_index", "partition", "index", "partition_id"))
+    return next((value for value in values if value is not None), None)
+
+
+def _first(element: Struct, *fields: str) -> str | None:
+    return next((value for name in fields if (value := getattr(element, name, None))), None)
+
+
+def items_text(items: Iterable[Item]) -> str:
+    """Such as `group shop, orders[0-2]`."""
+    words: dict[str, None] = {}
+    topics: dict[str, list[int]] = {}
+    for item in items:
+        if item.group is not None:
+            words[f"group {item.group}"] = None
+        if item.transactional_id is not None:
+            words[f"transactional id {item.transactional_id}"] = None
+        if item.topic is not None:
+            topics.setdefault(item.topic, []).extend(() if item.partition is None else [item.partition])
+    return ", ".join(filter(None, [*list(words)[:6], topics_text(topics)]))

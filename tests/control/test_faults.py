@@ -1,0 +1,208 @@
+"""`fault`, `clear`, and the wait for hits."""
+
+import contextlib
+import json
+from urllib.error import HTTPError
+from urllib.request import Request, urlopen
+
+import pytest
+
+from compat.harness.waiting import wait_until
+from klamm.kproto import errors
+from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
+from klamm.kproto.messages.produce import ProduceResponse
+from klamm.testing import Cluster, ControlError
+from klamm.testing.wire import WireClient
+from tests.proxy.test_item_errors import produce
+
+FAILED = errors.COORDINATOR_LOAD_IN_PROGRESS
+LISTING = {"api": "ListGroups", "error": "COORDINATOR_LOAD_IN_PROGRESS"}
+
+
+@pytest.fixture(scope="module")
+def shared():
+    with Cluster(topics=["t:2"], control=True) as running:
+        yield running
+
+
+@pytest.fixture
+def cluster(shared):
+    yield shared
+    shared.reset()
+
+
+@pytest.fixture
+def client(cluster):
+    with WireClient(cluster.bootstrap_servers, client_id="app") as connected:
+        yield connected
+
+
+def listed(cluster, node=1):
+    with WireClient(cluster.nodes[node].bootstrap_servers) as client:
+        return client.ask(ListGroupsRequest(), 4, ListGroupsResponse).error_code
+
+
+def send(client, partition=0):
+    return client.send(produce(("t", partition)), 9)
+
+
+def offset(client, sent):
+    return client.receive(ProduceResponse, 9, sent).responses[0].partition_responses[0].base_offset
+
+
+@pytest.mark.parametrize(
+    ("keys", "hits"), [({}, [0]), ({"times": 2}, [0, 1]), ({"times": "0"}, [0, 1, 2, 3]), ({"nth": "2-3"}, [1, 2])]
+)
+def test_how_often(cluster, keys, hits):
+    with cluster.fault("error", **LISTING, **keys) as fault:
+        assert [number for number in range(4) if listed(cluster)] == hits
+        assert fault.hits == len(hits)
+    assert (listed(cluster), fault.hits, fault.clear()) == (0, len(hits), len(hits))
+
+
+@pytest.mark.parametrize(("do", "appended"), [("lose_request", 0), ("lose_response", 1)])
+def test_a_loss_closes_the_connection(cluster, client, do, appended):
+    with cluster.fault(do, api="Produce", topic="t"), pytest.raises(ConnectionError):
+        offset(client, send(client))
+    assert len(cluster.records("t")) == appended
+
+
+@pytest.mark.parametrize("keys", [{"do": "hold"}, {"do": "delay", "ms": 1e9}], ids=str)
+@pytest.mark.parametrize(("side", "appended"), [("request", 0), ("response", 3)])
+def test_what_is_held_keeps_its_order(cluster, client, keys, side, appended):
+    with cluster.fault(**keys, api="Produce", side=side) as fault:
+        sent = [send(client) for _ in range(3)]
+        assert cluster.wait(fault=fault)["hits"] == 1
+        assert cluster.wait(topic="t", records=appended)["records"] == appended
+    assert [offset(client, each) for each in sent] == [0, 1, 2]
+
+
+def test_a_hit_waits_for_its_response():
+    settings = {"replica.lag.time.max.ms": 60_000, "broker.session.timeout.ms": 60_000}
+    with Cluster(brokers=2, controllers=1, topics=["t:1:2"], config=settings) as cluster:
+        leader = cluster.leader("t")
+        cluster.nodes[3 - leader].kill()
+        fault = cluster.fault("hold", api="Produce")
+        with WireClient(cluster.nodes[leader].bootstrap_servers) as client:
+            client.send(produce(("t", 0), acks=-1), 9)
+            wait_until(lambda: fault.hits)
+            with pytest.raises(ControlError, match="has 1 hit, of which 1 still lack a response"):
+                cluster.wait(fault=fault, timeout=0)
+
+
+def test_a_rule_that_never_applied_names_what_came_instead(cluster, client):
+    with pytest.raises(AssertionError, match=r"never applied; .* Produce v9 from app at node 1: t\[1\]$"):  # noqa: SIM117
+        with cluster.fault("lose_request", api="Produce", topic="t", partition=0):
+            listed(cluster)
+            offset(client, send(client, 1))
+    with pytest.raises(AssertionError, match="instead: ListGroups v4 from"), cluster.fault("hold", api="Fetch"):
+        listed(cluster)
+    with pytest.raises(AssertionError, match="matched 1 request, but nth"), cluster.fault("error", **LISTING, nth=2):
+        listed(cluster)
+    with pytest.raises(KeyError), cluster.fault("hold"):
+        raise KeyError
+    with cluster.fault("count", optional=True) as fault:
+        cluster.create_topic("own")
+        assert (cluster.topics(), cluster.leader("t"), cluster.records("t", 0)) == (["own", "t"], 1, [])
+    assert (fault.hits, cluster.clear()["rules"]) == (0, [])
+
+
+async def test_in_an_async_test(cluster):
+    async with await cluster.aio.fault("error", **LISTING) as fault:
+        assert listed(cluster) == FAILED
+        await cluster.aio.wait(fault=fault)
+    with pytest.raises(AssertionError, match="no request of a client"):
+        async with cluster.fault("hold"):
+            pass
+
+
+def test_a_wait_that_cannot_end_fails_at_once(cluster):
+    fault = cluster.fault("error", **LISTING)
+    listed(cluster)
+    with pytest.raises(ControlError, match="has 1 hit; it is used up"):
+        cluster.wait(fault=fault, hits=2, timeout=600)
+    for control in (lambda: cluster.wait(fault=9999), lambda: cluster.clear(9999)):
+        with pytest.raises(ControlError, match="no fault rule 9999"):
+            control()
+
+
+@pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_the_whole_cluster_counts_together(process):
+    of_start = "api=ListGroups,nth=2,do=error,error=COORDINATOR_NOT_AVAILABLE"
+    with Cluster(brokers=2, controllers=1, process=process, faults=[of_start], topics=["t:1:1"]) as cluster:
+        assert [listed(cluster, node) for node in (1, 2, 1, 2)] == [0, errors.COORDINATOR_NOT_AVAILABLE, 0, 0]
+        fault, on_two = cluster.fault("error", times=5, **LISTING), cluster.fault("count", node=2)
+        with contextlib.ExitStack() as stack:
+            clients = [stack.enter_context(WireClient(cluster.nodes[1 + n % 2].bootstrap_servers)) for n in range(4)]
+            sent = [client.send(ListGroupsRequest(), 4) for client in clients]
+            assert [client.receive(ListGroupsResponse, 4, 1).error_code for client in clients] == [FAILED] * len(sent)
+        cluster.nodes[2].kill()
+        assert (fault.hits, on_two.hits) == (4, 2)
+        cluster.nodes[2].start()
+        assert [listed(cluster, node) for node in (2, 1, 2)] == [FAILED, 0, 0]
+
+        with cluster.fault("lose_request", api="Produce"), pytest.raises(ConnectionError):  # noqa: SIM117
+            with WireClient(cluster.nodes[cluster.leader("t")].bootstrap_servers) as client:
+                for each in [send(client) for _ in range(20)]:
+                    offset(client, each)
+        assert cluster.records("t") == [], "nothing overtakes a lost request"
+
+        held = cluster.fault("hold", api="ListGroups", client_id="held")
+        with WireClient(cluster.nodes[1].bootstrap_servers, client_id="held") as client:
+            cluster.clear(1)
+            client.send(ListGroupsRequest(), 4)
+            cluster.wait(fault=held)
+            cluster.reset()
+            assert client.receive(ListGroupsResponse, 4, 1).error_code == 0
+        assert [listed(cluster, node) for node in (2, 1, 2)] == [0, errors.COORDINATOR_NOT_AVAILABLE, 0]
+        assert [rule["id"] for rule in cluster.clear()["rules"]] == [1]
+
+
+def test_rules_outlast_the_only_broker():
+    with Cluster() as cluster:
+        first = cluster.fault("error", **LISTING, times=2)
+        listed(cluster)
+        cluster.nodes[1].kill()
+        cluster.fault("error", **LISTING)
+        assert first.clear() == 1
+        cluster.nodes[1].start()
+        assert [listed(cluster) for _ in range(2)] == [FAILED, 0]
+
+
+@pytest.mark.parametrize(
+    ("keys", "cause"),
+    [
+        ({"do": "explode"}, "do must be one of"),
+        ({"do": 5}, "do must be a string"),
+        ({"order": 1}, "unknown key order"),
+        ({"topic": 5}, "topic must be a string"),
+        ({"client_id": ["a"]}, "client_id must be a string"),
+        ({"group": ""}, "group cannot be ''"),
+        ({"api": {"a": 1}}, "unknown API"),
+        ({"api": []}, "api cannot be"),
+        ({"times": True}, "times cannot be True"),
+        ({"times": 1.5}, "whole number"),
+        ({"times": 10**400}, "must be a number"),
+        ({"times": -1}, "0 or above"),
+        ({"nth": 0}, "from 1 on"),
+        ({"partition": "3-1"}, "from 0 on"),
+        ({"partition": 1.5}, "a number or a range"),
+        ({"probability": 10}, "at most 1"),
+        ({"ms": 5}, "ms has no effect with do=hold"),
+        ({"optional": "perhaps"}, "optional must be one of"),
+        ({"do": "error"}, "requires error"),
+        ({"do": "error", "error": 0}, "NONE"),
+        ({"do": "error", "error": [6]}, "unknown error"),
+        ({"do": "error", "error": 6, "forward": "perhaps"}, "forward must be one of"),
+        ({"do": "garble", "bytes": 1, "side": "request"}, "needs klamm proxy"),
+        ({"node": 7}, "no broker 7"),
+    ],
+    ids=lambda value: str(value)[:30],
+)
+def test_invalid_rules(shared, keys, cause):
+    body = json.dumps({"do": "hold", **keys}).encode()
+    with pytest.raises(HTTPError) as raised:
+        urlopen(Request(f"{shared.control_url}/control/fault", body, {"Content-Type": "application/json"}))
+    with raised.value as response:
+        assert (response.status, cause in json.load(response)["error"]) == (404 if "node" in keys else 400, True)
+    assert shared.clear()["rules"] == []
