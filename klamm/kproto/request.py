@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from typing import Final, NamedTuple, Protocol
+from collections.abc import Callable, Collection
+from typing import Any, Final, NamedTuple, Protocol
 
 ANONYMOUS: Final = "User:ANONYMOUS"
 """The principal of clients that are not authenticated."""
@@ -48,6 +48,29 @@ def located(reached: ReachedAddress | None, node_id: int, host: str, port: int) 
     return (host, port) if reached is None else reached.locate(node_id, host, port)
 
 
+class LongPoll:
+    """Lets a request that waits for news give way to the next one of its connection. Each connection has its own."""
+
+    __slots__ = ("end", "is_followed", "is_java", "last_heartbeat")
+
+    def __init__(self) -> None:
+        self.end: Callable[[], None] | None = None
+        """Set by a request while it waits; sends its response."""
+        self.is_followed = False
+        """The next request has arrived, or the end of the connection: no wait begins."""
+        self.is_java = False
+        """Whether the client is Kafka's own."""
+        self.last_heartbeat: Any = None
+        """For the group coordinator."""
+
+    def follow(self) -> None:
+        """End the wait of the current request."""
+        self.is_followed = True
+        end, self.end = self.end, None
+        if end is not None:
+            end()
+
+
 class RequestContext:
     """Who sends a request, and in which version. Immutable: requests of a connection with the same header share it.
 
@@ -64,6 +87,7 @@ class RequestContext:
         "is_forwarded",
         "is_token",
         "listener_name",
+        "long_poll",
         "lookups",
         "principal",
         "reached",
@@ -84,12 +108,14 @@ class RequestContext:
         is_encrypted: bool = False,
         is_token: bool = False,
         is_forwarded: bool = False,
+        long_poll: LongPoll | None = None,
     ) -> None:
         """`reached`: None if clients of the listener get the registered addresses.
 
         `is_encrypted`: this process reads the response, so it must not contain views of mapped files.
         `is_token`: the client has authenticated with a delegation token.
         `is_forwarded`: a broker has sent the request in an envelope.
+        `long_poll`: None if the request waits for as long as in Kafka.
         """
         self.api_key = api_key
         self.api_version = api_version
@@ -103,3 +129,4 @@ class RequestContext:
         self.is_encrypted = is_encrypted
         self.is_token = is_token
         self.is_forwarded = is_forwarded
+        self.long_poll = long_poll

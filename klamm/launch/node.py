@@ -14,6 +14,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.log.disk.disk import Disk, RealDisk
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.features import KRAFT_VERSION
+from klamm.runtime.clock import Clock, SystemClock
 
 if TYPE_CHECKING:
     from klamm.control.inside import Inside
@@ -43,14 +44,14 @@ class Serving(NamedTuple):
 class NodeInProcess:
     """A `NodeRunner`. A restarted node has the same disk, also in memory. Create it in its event loop.
 
-    `progress(done, total)` is called with the number of loaded logs.
+    `progress(done, total)` is called with the number of loaded logs. `clock` replaces real time, but not Kafka's.
     """
 
     node: Node
     serving: Serving
 
-    def __init__(self, plan: NodePlan, progress: Progress | None = None) -> None:
-        self.plan, self._progress = plan, progress
+    def __init__(self, plan: NodePlan, progress: Progress | None = None, clock: Clock | None = None) -> None:
+        self.plan, self._progress, self._clock = plan, progress, clock
         self.disk: Disk = MemoryDisk() if plan.in_memory else RealDisk()
         self.is_ready = False
         self.ended: asyncio.Future[str] = asyncio.get_running_loop().create_future()
@@ -101,7 +102,14 @@ class NodeInProcess:
 
             format_new_node(config, self.disk, plan.feature_levels, plan.initial_voters)
         new_services = None if services is None else services.new
-        node = self.node = Node(config, disk=self.disk, network=network, optional_services=new_services)
+        node = self.node = Node(
+            config,
+            disk=self.disk,
+            clock=self._clock,
+            kafka_clock=SystemClock(asyncio.get_running_loop()),
+            network=network,
+            optional_services=new_services,
+        )
         await node.start(self._progress)
         try:
             await self._complete(node)

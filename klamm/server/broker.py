@@ -58,6 +58,7 @@ class Broker:
         "end_offsets",
         "entropy",
         "fetch_max_bytes",
+        "fetch_max_wait_ms",
         "fetch_sessions",
         "groups",
         "is_lenient",
@@ -113,6 +114,8 @@ class Broker:
     fetch_sessions: FetchSessions
     fetch_max_bytes: int
     """The limit for a Fetch response, whatever the client accepts."""
+    fetch_max_wait_ms: int
+    """The limit for the wait of a consumer's fetch, whatever it asks for."""
     is_lenient: bool
     """`klamm.lenient`: requests may succeed where Kafka makes a client retry or do without."""
     log_dirs: LogDirs
@@ -143,6 +146,7 @@ class Broker:
         self._shares = None
         self._transactions = None
         self.policies = None
+        self.fetch_max_wait_ms = 0x7FFFFFFF
         self.is_lenient = False
         self.request_counts = RequestCounts()
 

@@ -90,6 +90,7 @@ def _add_broker_parts(broker: Broker, channels: Channels) -> None:
     broker.producer_ids = ProducerIds(config.node_id, broker.controller, lifecycle)
     broker.fetch_sessions = FetchSessions(config.int("max.incremental.fetch.session.cache.slots"), entropy)
     broker.fetch_max_bytes = config.int("fetch.max.bytes")
+    broker.fetch_max_wait_ms = config.int("klamm.fetch.max.wait.ms")
 
     request_timeout_ms = config.int("request.timeout.ms")
     brokers = broker.brokers = BrokerChannels(channels, broker.replicas.endpoint, broker)

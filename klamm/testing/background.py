@@ -9,6 +9,7 @@ import re
 import threading
 import weakref
 from collections.abc import Callable, Coroutine, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from klamm.control.errors import ClusterError
@@ -17,6 +18,8 @@ from klamm.launch.plan import NodePlan, nodes_in, plan_cluster
 from klamm.launch.ports import Ports
 from klamm.launch.runner import NodeEnded, NodeRunner, Runner, error_text
 from klamm.metadata.features import KRAFT_VERSION
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.running_clock import RunningClock
 from klamm.server.config.profiles import DEFAULT_HOST
 from klamm.server.network.event_loop import new_event_loop
 from klamm.system.shared_process import sharing_process
@@ -167,6 +170,8 @@ class Background:
         # The variables that `klamm start` reads are meant for other brokers.
         environ = {name: value for name, value in os.environ.items() if not re.match("KAFKA_|CLUSTER_ID$", name)}
         plan = plan_cluster(spec, environ, ports)
+        if not self._as_processes and len(plan.nodes) > 1:  # a test that holds the GIL stops all nodes at once
+            new_node = partial(NodeInProcess, clock=RunningClock(SystemClock(asyncio.get_running_loop())))
         runner = self._runner = Runner(plan, map(new_node, plan.nodes), has_controls=True)
         try:
             if await runner.start_unless(self._stopping):

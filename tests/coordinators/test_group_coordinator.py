@@ -146,7 +146,7 @@ async def test_settings_are_read_by_kafkas_names() -> None:
                 "group.consumer.assignors": ("range", "org.apache.kafka.coordinator.group.assignor.UniformAssignor"),
             }[name]
 
-    consumer = ConsumerSettings(False, 10, ("range", "uniform"), True, False, 11)
+    consumer = ConsumerSettings(False, 10, ("range", "uniform"), True, False, 11, 0)
     share, streams = ShareSettings(12, 13), StreamsSettings(False, 14, True)
     assert group_settings(Config()) == GroupSettings(
         1, 2, 3, 4, 300000, 5, 360000, 7, 0, 8, 9, consumer, share, streams

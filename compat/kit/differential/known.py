@@ -222,8 +222,10 @@ KNOWN: Sequence[Known] = (
         "Kafka returns UNKNOWN_TOPIC_OR_PARTITION for the Metadata request that creates a topic, "
         "COORDINATOR_NOT_AVAILABLE for the FindCoordinator request that creates an internal one, and "
         "COORDINATOR_LOAD_IN_PROGRESS for the first InitProducerId request of a broker. The client repeats them. "
-        "klamm waits for the controller for up to 100 ms, so the first request usually succeeds. After the deletion "
-        "of a topic it responds like Kafka.",
+        "klamm waits for the controller for up to 2 s, so the first request usually succeeds. After the deletion "
+        "of a topic it responds like Kafka. To CreateTopics, CreatePartitions and a Metadata request that creates a "
+        "topic, klamm responds when all brokers serve the new partitions, or after 2 s; Kafka's brokers can refuse "
+        "them for some milliseconds more.",
         test="tests/server/test_lenient.py",
         is_lenient=True,
     ),
@@ -570,6 +572,25 @@ KNOWN: Sequence[Known] = (
         "The message names one of them. Kafka and klamm check them in different orders.",
         hides="Only in a test that compares this message; the error codes are equal.",
         texts=at("random_requests.IncrementalAlterConfigs", "*", ("*", "Can't APPEND to *", "Can't APPEND to *")),
+    ),
+    Known(
+        50,
+        "Members of consumer, share and streams groups learn of a change at once",
+        "Kafka's responses have a heartbeat interval of 5 s, and a group gets at most one assignment a second. In "
+        "klamm the interval is 100 ms while a group changes, and grows to 5 s at rest, when the response to a "
+        "heartbeat waits for news. There is no minimum time between assignments, nor Kafka's 10 s between two "
+        "look-ups of the topics for a pattern. Intervals that are set for the broker or the group count as in Kafka.",
+        test="tests/server/test_group_pace.py",
+        is_lenient=True,
+    ),
+    Known(
+        51,
+        "A waiting fetch ends when another request arrives",
+        "In Kafka a request waits until the Fetch or ShareFetch before it on its connection has records, or has "
+        "waited for `max_wait_ms`. klamm ends such a fetch, unless its `min_bytes` is above 1. Another fetch does not "
+        "end it, except for the Fetch that closes a session.",
+        test="tests/server/test_no_waits.py",
+        is_lenient=True,
     ),
 )
 

@@ -53,6 +53,8 @@ class EpochGroup(Group, Generic[M]):
         """The group epoch for which the targets were computed."""
         self.target_timestamp_ms = 0
         self.members: dict[str, M] = {}
+        self.changes = 0
+        """Counts all changes since the group was loaded. It is at rest while this stays the same."""
         self._checked: tuple[TopicsImage, int] = EMPTY_TOPICS, 0
 
     @classmethod

@@ -29,6 +29,7 @@ from klamm.coordinators.groups.group_listing import (
 from klamm.coordinators.groups.group_records import GROUP_RECORD_TYPES
 from klamm.coordinators.groups.group_settings import GroupSettings, GroupValues, TimesByGroup, default_values
 from klamm.coordinators.groups.group_shard import GroupShard
+from klamm.coordinators.groups.heartbeats import Heartbeats
 from klamm.coordinators.groups.misplaced_groups import MisplacedGroups
 from klamm.coordinators.groups.offsets.group_offsets import GroupOffsets, OffsetReader
 from klamm.coordinators.groups.offsets.prepared_commit import PreparedCommit, commit_error, prepare
@@ -120,7 +121,10 @@ class GroupCoordinator:
             partition_count,
             image,
         )
-        self.shares = ShareGroups(self.runtime, share_states)
+        self._heartbeats = Heartbeats(
+            self.runtime, lambda group_id, protocol: times.of(image(), group_id, protocol), runtime.clock, self._steps
+        )
+        self.shares = ShareGroups(self.runtime, self._heartbeats, share_states)
 
     def on_leadership(self, index: int, partition: CoordinatorPartition) -> None:
         """This broker leads a partition. Until it is loaded its groups are COORDINATOR_LOAD_IN_PROGRESS."""
@@ -215,12 +219,13 @@ class GroupCoordinator:
             return heartbeat_error(error.code, error.message)
 
         def execute(error: KafkaError | None) -> ConsumerGroupHeartbeatResponse | Reply[ConsumerGroupHeartbeatResponse]:
-            return self.runtime.execute(
-                request.group_id,
-                lambda shard: shard.check_dissolved(request.group_id, request.member_epoch).consumers.heartbeat(
-                    context, request, error
-                ),
+            return self._heartbeats.serve(
+                "consumer",
+                context,
+                request,
+                lambda shard: shard.consumers.heartbeat(context, request, error),
                 heartbeat_error,
+                lambda response: response,
             )
 
         def with_pattern(pattern: str) -> Work[ConsumerGroupHeartbeatResponse]:
@@ -240,19 +245,15 @@ class GroupCoordinator:
         return self._settings.streams.is_enabled and self._image().features.get(STREAMS_VERSION, 0) >= 1
 
     def streams_heartbeat(
-        self, context: RequestContext, request: StreamsGroupHeartbeatRequest
-    ) -> StreamsResult | Reply[StreamsResult]:
-        """StreamsGroupHeartbeat."""
+        self, context: RequestContext, request: StreamsGroupHeartbeatRequest, respond: Callable[[StreamsResult], R]
+    ) -> R | Reply[R]:
+        """StreamsGroupHeartbeat. `respond` creates the missing topics of a result, and returns the response."""
         try:
             check_streams_request(request)
         except KafkaError as error:
-            return streams_error(error.code, error.message)
-        return self.runtime.execute(
-            request.group_id,
-            lambda shard: shard.check_dissolved(request.group_id, request.member_epoch).streams.heartbeat(
-                context, request
-            ),
-            streams_error,
+            return respond(streams_error(error.code, error.message))
+        return self._heartbeats.serve(
+            "streams", context, request, lambda shard: shard.streams.heartbeat(context, request), streams_error, respond
         )
 
     # Offsets

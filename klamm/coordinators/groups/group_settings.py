@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from klamm.metadata.image.image import EMPTY, GROUP_RESOURCE, MetadataImage
+
+QUICK_INTERVAL_MS: Final = 100
+"""Between the heartbeats of a group that changes, if the coordinator sets the pace."""
 
 
 class GroupConfig(Protocol):
@@ -33,6 +37,8 @@ class ConsumerSettings(NamedTuple):
     allows_downgrade: bool = True
     """Whether it becomes a classic group when the last such member leaves."""
     pattern_refresh_interval_ms: int = 600000
+    pattern_refresh_min_interval_ms: int = 10000
+    """Even for new patterns and topics. Kafka has no setting for it; 0 with `klamm.lenient`."""
 
 
 class ShareSettings(NamedTuple):
@@ -94,6 +100,7 @@ def group_settings(config: GroupConfig) -> GroupSettings:
             allows_upgrade=migration in ("upgrade", "bidirectional"),
             allows_downgrade=migration in ("downgrade", "bidirectional"),
             pattern_refresh_interval_ms=config.int("group.consumer.regex.refresh.interval.ms"),
+            pattern_refresh_min_interval_ms=0 if config.bool("klamm.lenient") else 10000,
         ),
         share=ShareSettings(
             max_size=config.int("group.share.max.size"),
@@ -136,6 +143,8 @@ class GroupTimes(NamedTuple):
     heartbeat_interval_ms: int
     assignment_interval_ms: int
     """Between two target assignments."""
+    is_paced: bool = False
+    """Whether the coordinator may choose shorter heartbeat intervals, see `heartbeats.py`."""
 
 
 class StreamsValues(NamedTuple):
@@ -171,6 +180,7 @@ class TimesByGroup:
                 values[f"{protocol}.session.timeout.ms"],
                 values[f"{protocol}.heartbeat.interval.ms"],
                 values[f"{protocol}.assignment.interval.ms"],
+                values.get(f"{protocol}.min.heartbeat.interval.ms", math.inf) <= QUICK_INTERVAL_MS,
             )
         return times
 

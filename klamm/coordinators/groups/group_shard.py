@@ -28,6 +28,7 @@ from klamm.coordinators.groups.epoch_group import EpochGroup, HiddenTopics
 from klamm.coordinators.groups.group import Group, Groups
 from klamm.coordinators.groups.group_events import GroupEvents
 from klamm.coordinators.groups.group_listing import GroupListing
+from klamm.coordinators.groups.group_news import GroupNews
 from klamm.coordinators.groups.group_settings import GroupSettings, TimesByGroup, default_values
 from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.groups.offsets.offset_commands import OffsetCommands
@@ -93,6 +94,7 @@ class GroupShard:
         self.groups: Groups = {}
         self.dissolved: set[str] = set()
         """Groups that a control has deleted while they had members."""
+        self.news = GroupNews(runtime.steps)
         self.offset_table = OffsetTable()
         self._rebalance = ClassicRebalance(self.groups, settings, clock, events)
         self.joins = ClassicJoin(self.groups, self._rebalance, settings, entropy)
@@ -109,7 +111,7 @@ class GroupShard:
             consumer,
             times or TimesByGroup(default_values),
             removal,
-            PatternRefresh(self.groups, self.topics, consumer.pattern_refresh_interval_ms, runtime, hidden_topics),
+            PatternRefresh(self.groups, self.topics, consumer, runtime, hidden_topics),
             clock,
             entropy,
         )
@@ -202,6 +204,13 @@ class GroupShard:
                 self.uncommitted.remember(group_id, None, group)
         else:
             group.apply(key, value)
+        self.changed(group_id)
+
+    def changed(self, group_id: str) -> None:
+        """There may be news for the members of a consumer, share or streams group."""
+        if isinstance(group := self.groups.get(group_id), EpochGroup):
+            group.changes += 1
+        self.news.wake(group_id)
 
     # Life cycle
 
@@ -236,6 +245,8 @@ class GroupShard:
         """Delete the offsets in deleted topics, and forget their share partitions."""
         changed = {} if delta.topics is None else delta.topics.changed_topics
         self.topics.update(image, any(topic_id not in delta.image.topics.by_id for topic_id in changed))
+        if delta.topics is not None or delta.configs:
+            self.news.wake_all()
         if delta.topics is None or not delta.topics.deleted_topics:
             return ()
         ids: dict[str, set[bytes]] = {}
@@ -251,6 +262,7 @@ class GroupShard:
     def unloaded(self, code: int) -> None:
         for group in self.groups.values():
             group.unloaded(code)
+        self.news.wake_all()
 
     def commit_offsets(
         self, api_version: int, request: OffsetCommitRequest, prepared: PreparedCommit

@@ -90,7 +90,8 @@ def describe_all(kind: Kind, layers: Layers, names: Iterable[str] | None = None)
     if kind == BROKER:
         listed = {key.name for key in definitions(BROKER).values() if not key.internal}
         listed |= layers.static.keys() | layers.dynamic_default.keys() | layers.dynamic_broker.keys()
-        listed.discard("klamm.lenient")  # programs copy the list to Kafka, or compare it with Kafka's
+        # Programs copy the list to Kafka, or compare it with Kafka's.
+        listed = {name for name in listed if not name.startswith("klamm.")}
         return [_describe_broker(name, layers) for name in _in_order(listed) if not requested or name in requested]
     values = inherited_values(kind, layers)
     keys = definitions(kind)

@@ -92,6 +92,8 @@ def metadata_settings(config: BrokerConfig) -> MetadataSettings:
             election_timeout_ms=config.int("controller.quorum.election.timeout.ms"),
             election_backoff_max_ms=config.int("controller.quorum.election.backoff.max.ms"),
             fetch_timeout_ms=config.int("controller.quorum.fetch.timeout.ms"),
+            # As with Kafka's defaults. A follower whose fetch waits for the whole timeout takes its leader for dead.
+            fetch_max_wait_ms=min(500, max(config.int("controller.quorum.fetch.timeout.ms") // 4, 1)),
             request_timeout_ms=config.int("controller.quorum.request.timeout.ms"),
             retry_backoff_ms=config.int("controller.quorum.retry.backoff.ms"),
             fetch_max_bytes=config.int("controller.quorum.fetch.max.bytes"),

@@ -63,5 +63,20 @@ class Settings:
         return value
 
     def group(self, image: MetadataImage, group_id: str) -> dict[str, Value | None]:
-        """All effective settings of a group."""
-        return group_values(self.layers(image, GROUP_RESOURCE, group_id))
+        """All effective settings of a group. With `klamm.lenient`, intervals that no user has set are short.
+
+        `PROTOCOL.min.heartbeat.interval.ms` is added then: the shortest interval that the coordinator may choose.
+        """
+        layers = self.layers(image, GROUP_RESOURCE, group_id)
+        values = group_values(layers)
+
+        def is_set(name: str) -> bool:
+            return name in layers.resource or layers.broker_text(f"group.{name}") is not None
+
+        for protocol in ("consumer", "share", "streams") if self._config.bool("klamm.lenient") else ():
+            if not is_set(name := f"{protocol}.assignment.interval.ms"):
+                values[name] = layers.integer(f"group.{protocol}.min.assignment.interval.ms")
+            if not is_set(f"{protocol}.heartbeat.interval.ms"):
+                name = f"{protocol}.min.heartbeat.interval.ms"
+                values[name] = layers.integer(f"group.{name}") if is_set(name) else 0
+        return values

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
+    from klamm.kproto.request import LongPoll
     from klamm.log.segment.segment import LogSegment
     from klamm.runtime.clock import Clock
     from klamm.server.fetching.fetch_sessions import Want
@@ -44,7 +45,7 @@ class WaitingFetch:
     `find(want)` returns the replica to read now, or raises KafkaError.
     """
 
-    __slots__ = ("_done", "_find", "_isolation_level", "_min_bytes", "_rough", "_timer", "_total", "_watches")
+    __slots__ = ("_done", "_find", "_isolation_level", "_min_bytes", "_poll", "_rough", "_timer", "_total", "_watches")
 
     def __init__(
         self,
@@ -64,10 +65,14 @@ class WaitingFetch:
         """Count what can be read already."""
         return any(self._count(watch, watch.replica.visible_end(self._isolation_level)) for watch in self._watches)
 
-    def begin(self, clock: Clock, wait_ms: float) -> None:
+    def begin(self, clock: Clock, wait_ms: float, poll: LongPoll | None = None) -> None:
+        """`poll` can end the wait earlier."""
         for watch in self._watches:
             watch.replica.waiters[watch] = None
         self._timer = clock.call_later(wait_ms, self._finish)
+        self._poll = poll
+        if poll is not None:
+            poll.end = self._finish
 
     def moved(self, watch: _Watch) -> None:
         """More may be read of a partition, or its leadership has changed."""
@@ -124,6 +129,8 @@ class WaitingFetch:
 
     def _finish(self) -> None:
         self._timer.cancel()
+        if self._poll is not None:
+            self._poll.end = None
         watches, self._watches = self._watches, []
         for watch in watches:
             watch.replica.waiters.pop(watch, None)

@@ -10,7 +10,7 @@ Topics are encoded once per version and listener, and cached until the topic or 
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable
+from collections.abc import Collection
 from typing import Any
 
 from klamm.kproto import errors
@@ -66,6 +66,10 @@ def handle(broker: Broker, context: RequestContext, request: MetadataRequest) ->
         if missing:
             image = yield from broker.topics.create(missing, waits=broker.is_lenient)
             cases = CaseCollisions(image)
+            if broker.is_lenient and len(image.cluster.brokers) > 1:
+                from klamm.server.new_topics import served
+
+                yield from served(broker, {name: 1 for name in missing if name in image.topics.by_name})
     # If there is a topic id, names are ignored. Each topic is in the response once.
     requested = [a for a in requested if a.topic_id != ZERO] or requested
     found: dict[tuple[str | None, bytes], TopicImage | Topic] = {}
@@ -96,9 +100,11 @@ def _respond(
     context: RequestContext,
     request: MetadataRequest,
     image: MetadataImage,
-    found: Iterable[TopicImage | Topic],
+    found: Collection[TopicImage | Topic],
 ) -> Work[MetadataResponse]:
     cluster, version, listener = image.cluster, context.api_version, context.listener_name
+    if broker.is_lenient and request.topics and broker.replicas.is_behind(image):
+        yield from broker.replicas.leading(image, (topic for topic in found if isinstance(topic, TopicImage)))
     operations = request.include_topic_authorized_operations
     topics: list[Any] = []  # Topic, or the bytes of one
     for number, topic in enumerate(found, 1):

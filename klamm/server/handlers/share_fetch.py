@@ -61,9 +61,10 @@ def handle(
         session.update(request)
     if is_fetch:
         refused = _remove_refused(broker, context, session)
+        request.max_wait_ms = min(request.max_wait_ms, broker.fetch_max_wait_ms)
         WaitingShareFetch(
             shares, session, request, broker.fetch_max_bytes, broker.clock,
-            lambda fetched: respond({**fetched, **refused}),
+            lambda fetched: respond({**fetched, **refused}), context.long_poll,
         )  # fmt: skip
     else:
         respond({})

@@ -14,7 +14,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse
 from klamm.kproto.request import RequestContext
 from klamm.metadata.controller.topic_names import invalid_name_reason
-from klamm.runtime.reply import Reply, mapped
+from klamm.runtime.reply import Reply
 from klamm.server.broker import Broker
 from klamm.server.security.permissions import Operation
 from klamm.server.security.topic_access import denied_topics, uncreatable_topics
@@ -30,7 +30,7 @@ def handle(
         _check_topics(broker, context, request)
     except KafkaError as error:
         return heartbeat_error(error.code, error.message).response
-    return mapped(broker.groups.streams_heartbeat(context, request), partial(_create_missing, broker, context))
+    return broker.groups.streams_heartbeat(context, request, partial(_create_missing, broker, context))
 
 
 def _check_topics(broker: Broker, context: RequestContext, request: StreamsGroupHeartbeatRequest) -> None:

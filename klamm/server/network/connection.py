@@ -2,9 +2,10 @@
 
 All connections of a listener read into one scratch buffer. As in Kafka, a request is served once the earlier ones of
 its connection have their responses, long polls too: it sees their effects, and its response shows no older state than
-theirs. Only Produce does not wait for Produce, so that pipelines stay fast. The rest of a long pipeline is served in
-later turns of the event loop. All responses of one read event are sent in one write. A connection is not read while its
-peer does not read, while it has too many pending requests or no quota left, or while the node lacks memory.
+theirs. Only Produce does not wait for Produce, so that pipelines stay fast. With `klamm.lenient`, a long poll ends when
+the next request arrives. The rest of a long pipeline is served in later turns of the event loop. All responses of one
+read event are sent in one write. A connection is not read while its peer does not read, while it has too many pending
+requests or no quota left, or while the node lacks memory.
 """
 
 from __future__ import annotations
@@ -13,9 +14,10 @@ import asyncio
 from collections import deque
 from typing import TYPE_CHECKING, Final, Protocol
 
+from klamm.kproto import apis
 from klamm.kproto.errors import ProtocolError
-from klamm.kproto.frame import SCRATCH_BYTES, FrameReader, SpareBuffers
-from klamm.kproto.request import ANONYMOUS
+from klamm.kproto.frame import SCRATCH_BYTES, FrameReader, SpareBuffers, read_request_header
+from klamm.kproto.request import ANONYMOUS, LongPoll
 from klamm.kproto.schema import RecordBytes
 from klamm.runtime.reply import Reply
 from klamm.server.network.api_table import ROWS
@@ -86,6 +88,20 @@ class _Slot:
         self.held_bytes = held_bytes
 
 
+def _is_further_fetch(frame: RecordBytes, pending_key: int) -> bool:
+    """Whether a request is a fetch like the pending one. Java's last Fetch, which closes its session, is not."""
+    if pending_key not in (apis.FETCH, apis.SHARE_FETCH) or int.from_bytes(frame[:2], "big") != pending_key:
+        return False
+    try:
+        _, version, _, _, body_at = read_request_header(memoryview(frame))
+    except ProtocolError:
+        return False
+    if pending_key == apis.SHARE_FETCH or version < 7:
+        return True
+    at = body_at + (17 if version < 15 else 13)  # the id and the epoch of the session
+    return not any(frame[at : at + 4]) or frame[at + 4 : at + 8] != b"\xff\xff\xff\xff"
+
+
 class Connection(Stream):
     """See the module's docstring."""
 
@@ -108,6 +124,7 @@ class Connection(Stream):
         """The last header of each API."""
         self.greeting: tuple[int, bytes] | None = None
         """Version and start of the ApiVersions request, which names the client's software (KIP-511)."""
+        self.long_poll: LongPoll | None = None
         self._muted_until_ms = 0.0
         self._frames = FrameReader(hooks.scratch, hooks.request_size_max, hooks.spares)
         self._slots: deque[_Slot] = deque()
@@ -177,6 +194,7 @@ class Connection(Stream):
         self.has_eof = True
         if self._slots and not self._postponed:
             self._hooks.half_closed(self)
+        self._end_long_poll()
         return bool(self._slots or self._postponed) and not self.is_encrypted  # TLS has no half-closed connections
 
     def close(self) -> None:
@@ -200,6 +218,8 @@ class Connection(Stream):
             self._serve_rest(rest)
         else:
             self._hooks.closed(self, exc)
+        if self.long_poll is not None:
+            self.long_poll.follow()
 
     def _unserved(self) -> deque[RecordBytes]:
         """The Produce requests that a TLS client sent before it closed the connection, as a transport without TLS would
@@ -309,6 +329,21 @@ class Connection(Stream):
         self.pause(_ORDER)
         if not self._is_serving_later and not self._must_wait(self._postponed[0]):
             self._serve_later()
+        if len(self._postponed) == 1:
+            self._end_long_poll()
+
+    def _end_long_poll(self) -> None:
+        """If the client has sent more, or its last byte.
+
+        A fetch does not end another one: a client that keeps two in flight would poll without a pause.
+        """
+        if self.long_poll is not None and self._pending_count:
+            if self._postponed:
+                if _is_further_fetch(self._postponed[0], self._slots[-1].api_key):
+                    return
+            elif not self.has_eof:
+                return
+            self.long_poll.follow()
 
     def _serve_later(self) -> None:
         """Serve postponed requests in the next turn of the event loop."""
@@ -326,10 +361,13 @@ class Connection(Stream):
                 if size:
                     self._postponed_bytes = 0
                     self._hooks.memory.give(size)
+                if self.long_poll is not None:
+                    self.long_poll.is_followed = False
                 self._serve(memoryview(frame if size else bytearray(frame)), size)
                 if postponed and self._hooks.is_turn_over():
                     self._serve_later()
                     break
+            self._end_long_poll()
         except Exception as refused:
             error = refused
         self._flush()

@@ -2,9 +2,8 @@
 
 Kafka does not wait: it responds with a retriable error, and the client retries. An available controller is usually
 faster than the retry, so here the first response can succeed. But responses leave a connection in order, and a wait
-delays the later ones as well. So the wait is at most as long as the retry backoff of clients. After a wait without
-success there are no more waits until the controller responds again. Without `klamm.lenient`, requests of
-Kafka clients do not wait either.
+delays the later ones as well. So the wait is limited, and after a wait without success there are no more waits until
+the controller responds again. Without `klamm.lenient`, requests of Kafka clients do not wait either.
 """
 
 from __future__ import annotations
@@ -20,8 +19,8 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 
-WAIT_MS: Final = 100.0
-"""The default of retry.backoff.ms in Kafka's clients."""
+WAIT_MS: Final = 2000.0
+"""Enough for a busy machine, where some clients would run out of retries."""
 
 
 class _Waiting:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.frame import SCRATCH_BYTES, read_api, read_request_header, response_prefix
-from klamm.kproto.request import RequestContext
+from klamm.kproto.request import LongPoll, RequestContext
 from klamm.kproto.schema import Message, RecordBytes
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scope, resumed
@@ -182,6 +182,8 @@ class Dispatcher:
                 self._hint.connected(connection.client_host)
             elif apis.API_VERSIONS in connection.known_headers:
                 lookups = self._hint
+        if self._broker.is_lenient and connection.long_poll is None:
+            connection.long_poll = LongPoll()
         context = RequestContext(
             key,
             version,
@@ -194,9 +196,12 @@ class Dispatcher:
             lookups=lookups,
             is_encrypted=connection.is_encrypted,
             is_token=connection.is_token,
+            long_poll=connection.long_poll,
         )
         if key == apis.API_VERSIONS:
             connection.greeting = version, bytes(frame[body_at : body_at + GREETING_BYTES_MAX])
+            if connection.long_poll is not None:
+                connection.long_poll.is_java = b"apache-kafka-java" in connection.greeting[1]
         count = self._broker.request_counts.of(key, version, client_id)
         header = connection.known_headers[key] = KnownHeader(route, context, count, bytes(frame[8:body_at]), body_at)
         return header

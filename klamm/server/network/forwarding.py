@@ -42,11 +42,16 @@ def forward_frame(
 
     try:
         result = yield broker.controller.call(lambda: broker.runtime.steps.begin(served()), _envelope(context, frame))
-        return _body(context, result) if isinstance(result, EnvelopeResponse) else result[0]
+        response = _body(context, result) if isinstance(result, EnvelopeResponse) else result[0]
     except KafkaError as error:
         if error.code == errors.NOT_CONTROLLER:  # the time of the request is over
             raise KafkaError(errors.REQUEST_TIMED_OUT, info(errors.REQUEST_TIMED_OUT).message) from None
         raise
+    if broker.is_lenient and context.api_key in (apis.CREATE_TOPICS, apis.CREATE_PARTITIONS):
+        from klamm.server.new_topics import after_creation
+
+        yield from after_creation(broker, context, frame, response)
+    return response
 
 
 def forward(broker: Broker, context: RequestContext, request: Message) -> Work[Any]:

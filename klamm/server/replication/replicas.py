@@ -6,7 +6,7 @@ A metadata change creates, updates and deletes logs here, and makes their replic
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -17,7 +17,7 @@ from klamm.log.disk.log_dir import FileInUse, TooManyOpenFiles
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.metadata.image.topics import TopicIdPartition
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Lane
+from klamm.runtime.steps import Lane, Pace, Work
 from klamm.server.replication.followed_partition import FollowedPartition
 from klamm.server.replication.leadership import Leadership
 from klamm.server.replication.log_dir_moves import LogDirMoves
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.metadata.image.partition import PartitionRegistration
+    from klamm.metadata.image.topics import TopicImage
     from klamm.runtime.clock import Timer
     from klamm.runtime.reply import Reply
     from klamm.server.config.settings import Settings
@@ -62,6 +63,8 @@ class Replicas(ReplicaIndex):
         self._refilling: set[TopicIdPartition] = set()
         """Lost replicas with a new log. The metadata keeps them as lost until they are in sync again."""
         self._retry_timer: Timer | None = None
+        self._awaited: dict[tuple[bytes, int], Reply[None]] = {}
+        """Partitions, by topic id and index, that requests wait for until this broker leads them."""
         self.report_directory: Callable[[bytes, int, bytes], None] = lambda _topic_id, _index, _directory_id: None
         """Called with (topic id, partition, directory id) of a replica whose directory differs from the metadata."""
         self.moves = LogDirMoves(
@@ -133,6 +136,28 @@ class Replicas(ReplicaIndex):
         self._context.clock.call_soon(lambda: self._lane.do(resolve()))
         return reply
 
+    def is_behind(self, image: MetadataImage) -> bool:
+        """Whether the replicas may not have applied an image yet. Others can get it before they do."""
+        return not self._lane.is_idle or self.image is None or self.image.offset < image.offset
+
+    def leading(self, image: MetadataImage, topics: Iterable[TopicImage]) -> Work[None]:
+        """Wait until this broker leads its partitions of these topics, or has failed to."""
+        pace = Pace(256)
+        for topic in topics:
+            for index, registration in topic.partitions.items():
+                key = topic.topic_id, index
+                if registration.leader == self._node_id and key not in self._led_by_id and self.is_behind(image):
+                    if key not in self._awaited:
+                        self._awaited[key] = Reply()
+                        self.applied().then(partial(self._end_wait, key))
+                    yield self._awaited[key]
+                elif pace.is_over():
+                    yield
+
+    def _end_wait(self, key: tuple[bytes, int], _: object = None) -> None:
+        if (reply := self._awaited.pop(key, None)) is not None:
+            self._log_dirs.runtime.steps.queue(partial(reply.resolve, None))
+
     def publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Apply a metadata change: at once if it is small, else over several turns of the event loop."""
         self.image = self._context.image = image
@@ -153,6 +178,7 @@ class Replicas(ReplicaIndex):
         become = self._lead if registration.leader == self._node_id else self._follow
         self._guarded(name, lambda: become(image, tp, registration))
         self._guarded(name, lambda: self._check_directory(tp, registration))
+        self._end_wait(key)
         yield None
 
     def _guarded(self, name: str, work: Callable[[], object]) -> None:
@@ -177,7 +203,7 @@ class Replicas(ReplicaIndex):
         if delta.configs:
             self._context.reconfigure()
         changed = {name for resource_type, name in delta.configs or () if resource_type == TOPIC_RESOURCE}
-        if len(changed) < len(delta.configs or ()):
+        if delta.changes_broker_configs:
             changed = {p.topic for p in (*self, *self.followed)}  # broker settings are the defaults of all topics
         for topic in changed:
             self._guarded(topic, partial(self._reconfigure, image, topic))

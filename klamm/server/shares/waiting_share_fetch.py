@@ -14,6 +14,7 @@ from klamm.server.shares.share_partition import Fetched, Portion, SharePartition
 from klamm.server.shares.share_sessions import PartitionId, ShareSession
 
 if TYPE_CHECKING:
+    from klamm.kproto.request import LongPoll
     from klamm.runtime.clock import Clock, Timer
     from klamm.server.shares.share_partitions import SharePartitions
 
@@ -26,7 +27,7 @@ Results = Mapping[PartitionId, Fetched | KafkaError]
 
 class WaitingShareFetch:
     """Calls `done(results)` once: when there are `min_bytes` or an error, after `max_wait_ms`, or if the
-    session ends."""
+    session or `poll` ends."""
 
     def __init__(
         self,
@@ -36,7 +37,9 @@ class WaitingShareFetch:
         max_bytes: int,
         clock: Clock,
         done: Callable[[Results], None],
+        poll: LongPoll | None = None,
     ) -> None:
+        self._poll = poll = poll if request.min_bytes <= 1 else None
         self._shares, self._session, self._member, self._done = shares, session, session.member, done
         self._keys = list(session.partitions)
         self._min_bytes = max(request.min_bytes, 1)
@@ -48,9 +51,12 @@ class WaitingShareFetch:
         self._timer: Timer | None = None
         self._is_busy = False
         """Also true at the end: later events do not count."""
-        if not self._attempt(is_last=request.max_wait_ms <= 0 or not self._keys):
+        is_followed = poll is not None and poll.is_followed
+        if not self._attempt(is_last=request.max_wait_ms <= 0 or not self._keys or is_followed):
             self._timer = clock.call_later(request.max_wait_ms, self._end)
             session.wake = self._wake
+            if poll is not None:
+                poll.end = self._end
 
     def _wake(self) -> None:
         if not self._is_busy:
@@ -130,6 +136,8 @@ class WaitingShareFetch:
         if self._timer is not None:
             self._timer.cancel()
             self._session.wake = None
+            if self._poll is not None:
+                self._poll.end = None
         for partition in self._watched:
             partition.forget(self._wake)
         self._done(results)

@@ -48,7 +48,9 @@ def keys_where(wanted: Callable[[dict[str, Any]], bool] = lambda row: True) -> A
 
 @pytest.mark.parametrize("kind", TABLES)
 def test_the_same_names(kind: Kind) -> None:
-    assert sorted(defs.definitions(kind).keys() - {"klamm.lenient"}) == sorted(row["name"] for row in TABLES[kind])
+    assert sorted(name for name in defs.definitions(kind) if not name.startswith("klamm.")) == sorted(
+        row["name"] for row in TABLES[kind]
+    )
 
 
 @keys_where()

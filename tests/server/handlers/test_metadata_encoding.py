@@ -69,7 +69,7 @@ def registrations(draw: st.DrawFn) -> PartitionRegistration:
 def broker_with(*topics: TopicImage) -> Broker:
     image = SimpleNamespace(cluster=CLUSTER, topics=SimpleNamespace(by_name={topic.name: topic for topic in topics}))
     state = SimpleNamespace(image=image, controller_id=1)
-    return cast(Broker, SimpleNamespace(metadata=state, cluster_id="c", node_id=1, encoded_topics={}))
+    return cast(Broker, SimpleNamespace(metadata=state, cluster_id="c", node_id=1, encoded_topics={}, is_lenient=False))
 
 
 def respond(node: Broker, version: int) -> Work[MetadataResponse]:

@@ -23,12 +23,11 @@ from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Steps
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.handlers import find_coordinator, init_producer_id, metadata
+from klamm.server.network.controller_wait import WAIT_MS
 from klamm.server.producer_ids import ProducerIds
 from klamm.server.topic_creation import TopicCreation
 from tests.clock import FakeClock
 from tests.server.handlers.group_broker import broker_record, topic_id, topic_records
-
-AT_ONCE_MS = 100  # the retry backoff of clients
 
 
 class Lab:
@@ -42,7 +41,7 @@ class Lab:
         self.broker: Any = SimpleNamespace(metadata=self, cluster_id="c", node_id=1, encoded_topics={})
         self.broker.is_lenient = True
         self.broker.groups = SimpleNamespace(partition_for=lambda key: 0)
-        self.broker.replicas = SimpleNamespace(leads=lambda topic, index: True)
+        self.broker.replicas = SimpleNamespace(leads=lambda topic, index: True, is_behind=lambda image: False)
         config = BrokerConfig.load(profile="test")
         self.broker.topics = TopicCreation(config, self, self)
         self.broker.producer_ids = ProducerIds(1, self, SimpleNamespace(broker_epoch=1))
@@ -117,7 +116,7 @@ def read(encoded: bytes) -> metadata.Topic:
 def test_metadata_does_not_wait_for_an_unavailable_controller(lab: Lab) -> None:
     lab.apply(*topic_records("there", 1))
     came = lab.look("there", "missing")
-    lab.clock.advance(AT_ONCE_MS)
+    lab.clock.advance(WAIT_MS)
     assert codes(came) == {"there": errors.NONE, "missing": errors.UNKNOWN_TOPIC_OR_PARTITION}
     assert [b.node_id for b in came[0].brokers] == [1]
     assert codes(lab.look("missing")) == {"missing": errors.UNKNOWN_TOPIC_OR_PARTITION}, "it waits a second time"
@@ -162,7 +161,7 @@ def test_the_first_response_after_a_deletion_has_no_topic(lab: Lab) -> None:
 @pytest.mark.parametrize("version", range(7))
 def test_a_coordinator_without_its_topic(lab: Lab, version: int) -> None:
     came = lab.find(version)
-    lab.clock.advance(AT_ONCE_MS)
+    lab.clock.advance(WAIT_MS)
     (response,) = came
     found = response.coordinators[0] if version >= 4 else response
     assert (found.error_code, found.node_id) == (errors.COORDINATOR_NOT_AVAILABLE, -1)
@@ -173,7 +172,7 @@ def test_a_coordinator_without_its_topic(lab: Lab, version: int) -> None:
 
 def test_producer_ids_without_a_block(lab: Lab) -> None:
     came = lab.init()
-    lab.clock.advance(AT_ONCE_MS)
+    lab.clock.advance(WAIT_MS)
     assert [r.error_code for r in came] == [errors.COORDINATOR_LOAD_IN_PROGRESS]
     lab.sent.pop()[1].resolve(KafkaError(errors.NETWORK_EXCEPTION))
     assert [r.error_code for r in lab.init()] == [errors.COORDINATOR_LOAD_IN_PROGRESS]

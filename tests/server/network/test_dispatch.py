@@ -28,6 +28,7 @@ class FakeConnection:
     def __init__(self) -> None:
         self.principal, self.is_encrypted, self.is_token = "User:ANONYMOUS", False, False
         self.known_headers: dict[int, KnownHeader] = {}
+        self.long_poll = None
         self.client_host, self.id, self.is_open = "192.0.2.7", 5, True
 
 
@@ -42,7 +43,9 @@ class Served:
         route = Route(ROWS[apis.HEARTBEAT], apis.HEARTBEAT, apis.BROKER)
         route.handle = self._handle
         monkeypatch.setattr(dispatch, "find_route", lambda key, kind: route)
-        broker: Any = SimpleNamespace(runtime=Runtime(FakeClock()), policies=None, request_counts=RequestCounts())
+        broker: Any = SimpleNamespace(
+            runtime=Runtime(FakeClock()), policies=None, request_counts=RequestCounts(), is_lenient=False
+        )
         self._dispatcher = Dispatcher(broker, "PLAINTEXT", apis.BROKER)
 
     def _handle(self, broker: object, context: RequestContext, request: HeartbeatRequest) -> Any:
@@ -124,7 +127,11 @@ class TestRequestsForTheController:
         route.handle = lambda *_: self.decide()
         monkeypatch.setattr(dispatch, "find_route", lambda key, kind: route)
         broker: Any = SimpleNamespace(
-            controller=self.controller, runtime=Runtime(FakeClock()), policies=None, request_counts=RequestCounts()
+            controller=self.controller,
+            runtime=Runtime(FakeClock()),
+            policies=None,
+            request_counts=RequestCounts(),
+            is_lenient=False,
         )
         row = CreateTopicsRequest.CreatableTopic
         topic = row(name="t", num_partitions=1, replication_factor=1, assignments=[], configs=[])
@@ -188,7 +195,11 @@ class TestOrderOfProduce:
         route.read_small, route.handle_small, route.handle = self.read_small, self.handle_small, self.handle
         monkeypatch.setattr(dispatch, "find_route", lambda key, kind: route)
         broker: Any = SimpleNamespace(
-            clock=self.clock, runtime=Runtime(self.clock), policies=None, request_counts=RequestCounts()
+            clock=self.clock,
+            runtime=Runtime(self.clock),
+            policies=None,
+            request_counts=RequestCounts(),
+            is_lenient=False,
         )
         self.dispatcher, self.connection = Dispatcher(broker, "PLAINTEXT", apis.BROKER), FakeConnection()
 

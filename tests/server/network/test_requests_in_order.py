@@ -62,7 +62,7 @@ def test_a_large_produce_is_seen_behind_it(tmp_path: Path, acks: int) -> None:
 
 def test_the_end_of_a_log_does_not_go_back_after_a_waiting_fetch() -> None:
     """Java's consumer sends both on one connection. With an older end, Kafka Streams stops processing a task."""
-    with Cluster() as cluster:
+    with Cluster(config={"klamm.lenient": "false"}) as cluster:
         cluster.create_topic("t")
         with WireClient(cluster.bootstrap_servers) as client, WireClient(cluster.bootstrap_servers) as other:
             for offset in range(3):

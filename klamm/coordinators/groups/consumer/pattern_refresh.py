@@ -6,7 +6,6 @@ import logging
 from collections.abc import Collection
 from enum import Enum
 from functools import partial
-from typing import Final
 
 from klamm.coordinators.groups.consumer import consumer_records as records
 from klamm.coordinators.groups.consumer.consumer_group import ConsumerGroup
@@ -16,6 +15,7 @@ from klamm.coordinators.groups.consumer.subscriptions import ResolvedPattern, Su
 from klamm.coordinators.groups.consumer.topic_pattern import compile_pattern
 from klamm.coordinators.groups.epoch_group import HiddenTopics
 from klamm.coordinators.groups.group import Groups
+from klamm.coordinators.groups.group_settings import ConsumerSettings
 from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.runtime.changes import Changes
 from klamm.coordinators.runtime.coordinator_record import Entry
@@ -28,8 +28,6 @@ from klamm.runtime.runtime import Runtime
 from klamm.runtime.steps import MS_PER_TURN, Work
 
 log = logging.getLogger(__name__)
-
-REFRESH_INTERVAL_MIN_MS: Final = 10000
 
 
 class PatternChange(Enum):
@@ -45,10 +43,17 @@ class PatternRefresh:
     """The patterns of the groups of one shard."""
 
     def __init__(
-        self, groups: Groups, topics: GroupTopics, interval_ms: int, runtime: Runtime, hidden_topics: HiddenTopics
+        self,
+        groups: Groups,
+        topics: GroupTopics,
+        settings: ConsumerSettings,
+        runtime: Runtime,
+        hidden_topics: HiddenTopics,
     ) -> None:
-        """`interval_ms`: patterns are resolved again after this time, even if there are no new topics."""
-        self._groups, self._topics, self._interval_ms, self._runtime = groups, topics, interval_ms, runtime
+        self._groups, self._topics, self._runtime = groups, topics, runtime
+        self._interval_ms = settings.pattern_refresh_interval_ms
+        """Patterns are resolved again after this time, even if there are no new topics."""
+        self._min_interval_ms = settings.pattern_refresh_min_interval_ms
         self._hidden_topics = hidden_topics
         self._running: set[str] = set()
 
@@ -84,7 +89,7 @@ class PatternRefresh:
             age_ms = now_ms - last.timestamp_ms
             is_outdated = last.version < self._topics.newest_topic_version or age_ms > self._interval_ms
             is_current = not is_outdated and subscriptions.resolved.keys() == set(wanted)
-            if age_ms <= REFRESH_INTERVAL_MIN_MS or is_current:
+            if (self._min_interval_ms and age_ms <= self._min_interval_ms) or is_current:
                 return
         self._running.add(group_id)
         self._continue(changes, context, group_id, _Search(self._topics, wanted, now_ms))

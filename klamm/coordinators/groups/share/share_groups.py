@@ -30,11 +30,12 @@ from klamm.kproto.messages.initialize_share_group_state import InitializeShareGr
 from klamm.kproto.messages.share_group_heartbeat import ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse
 from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
-from klamm.runtime.reply import Reply, mapped
+from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Work, waited
 
 if TYPE_CHECKING:
     from klamm.coordinators.groups.group_shard import GroupShard
+    from klamm.coordinators.groups.heartbeats import Heartbeats
     from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
 
 log = logging.getLogger(__name__)
@@ -60,9 +61,11 @@ class ShareStates(Protocol):
 class ShareGroups:
     """All share groups that this broker coordinates."""
 
-    def __init__(self, runtime: CoordinatorRuntime[GroupShard], states: Callable[[], ShareStates]) -> None:
+    def __init__(
+        self, runtime: CoordinatorRuntime[GroupShard], heartbeats: Heartbeats, states: Callable[[], ShareStates]
+    ) -> None:
         """`states` is called when a share group needs it."""
-        self._runtime, self._states = runtime, states
+        self._runtime, self._heartbeats, self._states = runtime, heartbeats, states
         self._initializing: dict[SharePartitionKey, InitializeShareGroupStateRequest] = {}
         """The newest request for each partition. Earlier ones count no more: if one was repeated after members have
         begun to read, it would reset what they have acknowledged."""
@@ -85,14 +88,9 @@ class ShareGroups:
                 self._initialize(request.group_id, self._starts(request.group_id, beat.uninitialized), beat.state_epoch)
             return beat.response
 
-        beat = self._runtime.execute(
-            request.group_id,
-            lambda shard: shard.check_dissolved(request.group_id, request.member_epoch).shares.heartbeat(
-                context, request
-            ),
-            heartbeat_error,
+        return self._heartbeats.serve(
+            "share", context, request, lambda shard: shard.shares.heartbeat(context, request), heartbeat_error, respond
         )
-        return mapped(beat, respond)
 
     def _starts(self, group_id: str, offsets: Offsets) -> Offsets:
         """A repeated request has the start offsets of the first one, although the group knows the topic by then."""

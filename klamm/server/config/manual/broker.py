@@ -172,7 +172,8 @@ BROKER_ROWS: Final = table(
         "initial.broker.registration.timeout.ms": "Maximum time for the registration of a broker at its start.",
         "inter.broker.listener.name":
             "The listener for requests between brokers. The default is that of security.inter.broker.protocol.",
-        "klamm.lenient": "Whether requests may succeed where Kafka makes a client retry or do without.",
+        "klamm.fetch.max.wait.ms": "Upper limit for the time that a consumer's Fetch or ShareFetch waits for records.",
+        "klamm.lenient": "Whether requests may succeed where Kafka makes a client wait, retry or do without.",
         "leader.imbalance.check.interval.seconds":
             "Interval of checks for partitions that are not led by their preferred leader.",
         "listener.security.protocol.map": "Security protocol of each listener, as NAME:PROTOCOL pairs.",

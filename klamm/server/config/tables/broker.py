@@ -201,7 +201,9 @@ BROKER_KEYS: Final[tuple[ConfigKey, ...]] = (
     ConfigKey("internal.metadata.max.batch.size.in.bytes", INT, 8_388_608, None, LOW, internal=True),
     ConfigKey("kafka.metrics.polling.interval.secs", INT, 10, at_least(1), LOW),
     ConfigKey("kafka.metrics.reporters", LIST, (), None, LOW),
-    ConfigKey("klamm.lenient", BOOLEAN, False, None, LOW, internal=True),  # Kafka does not have it
+    # Kafka does not have these.
+    ConfigKey("klamm.fetch.max.wait.ms", INT, 2147483647, at_least(1), LOW, internal=True),
+    ConfigKey("klamm.lenient", BOOLEAN, False, None, LOW, internal=True),
     ConfigKey("leader.imbalance.check.interval.seconds", LONG, 300, at_least(1), HIGH),
     ConfigKey(
         "listener.security.protocol.map",

@@ -1,0 +1,44 @@
+"""Wakes the heartbeats that wait for a change of their group."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from klamm.runtime.reply import Reply
+
+if TYPE_CHECKING:
+    from klamm.runtime.steps import Steps
+
+
+class GroupNews:
+    """That of one shard. Heartbeats are woken in steps of their own, after the command that has changed the group."""
+
+    def __init__(self, steps: Steps) -> None:
+        self._steps = steps
+        self._waiting: dict[str, dict[Reply[None], None]] = {}
+        self.version = 0
+        """Rises with each change that can concern all groups."""
+
+    def watch(self, group_id: str) -> Reply[None]:
+        """Resolved after the next change. The caller may resolve it earlier."""
+        reply: Reply[None] = Reply()
+        self._waiting.setdefault(group_id, {})[reply] = None
+        reply.then(lambda _: self._forget(group_id, reply))
+        return reply
+
+    def wake(self, group_id: str) -> None:
+        for reply in self._waiting.pop(group_id, ()):
+            self._steps.queue(partial(reply.resolve, None))
+
+    def wake_all(self) -> None:
+        self.version += 1
+        for group_id in list(self._waiting):
+            self.wake(group_id)
+
+    def _forget(self, group_id: str, reply: Reply[None]) -> None:
+        waiting = self._waiting.get(group_id)
+        if waiting is not None:
+            waiting.pop(reply, None)
+            if not waiting:
+                del self._waiting[group_id]

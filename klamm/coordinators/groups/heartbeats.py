@@ -1,0 +1,151 @@
+"""Serves the heartbeats of consumer, share and streams groups, and with `klamm.lenient` sets their pace.
+
+In Kafka a member learns of a change with its next heartbeat, up to 5 s later. With `klamm.lenient` the interval is
+100 ms while a group changes. At rest it grows to Kafka's, and the response to a heartbeat is held until there is news.
+
+Clients set the limits. No response is held for as long as the interval: librdkafka takes that for the timeout of the
+request, and Java polls without a pause once it is over. Both count the interval from their last request, so a held
+heartbeat covers most of it. But Java begins to count again when the interval changes, and hears nothing until it is
+over. So Java's interval changes seldom.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+
+from klamm.coordinators.groups.epoch_group import EpochGroup
+from klamm.coordinators.groups.group_settings import QUICK_INTERVAL_MS
+from klamm.kproto.errors import KafkaError
+from klamm.runtime.reply import Reply, mapped
+from klamm.runtime.steps import Scope, Work, waited
+
+if TYPE_CHECKING:
+    from klamm.coordinators.groups.group_settings import GroupTimes
+    from klamm.coordinators.groups.group_shard import GroupShard
+    from klamm.coordinators.runtime.coordinator_record import Entry
+    from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
+    from klamm.kproto.request import LongPoll, RequestContext
+    from klamm.log.machine import Decision
+    from klamm.runtime.clock import Clock
+
+R = TypeVar("R")
+S = TypeVar("S")
+
+_MARGIN_MS: Final = 50
+"""A held response is sent this long before the interval is over."""
+_EARLY: Final = 0.8
+"""A member that sends a heartbeat before this part of its interval is over wants the response now."""
+_JAVA_REST_PER_INTERVAL: Final = 10
+"""Java's interval doubles as long as it stays within this fraction of the time at rest."""
+
+
+class _Beat(NamedTuple):
+    """The last heartbeat of a connection. `content`: its response, with Kafka's interval."""
+
+    group_id: str
+    content: bytes
+    group_changes: int | None
+    arrived_ms: float
+    interval_ms: int
+    at_rest_since_ms: float
+
+
+class Heartbeats:
+    """Those of one broker. `times(group_id, protocol)` returns the times of a group."""
+
+    def __init__(
+        self,
+        shards: CoordinatorRuntime[GroupShard],
+        times: Callable[[str, str], GroupTimes],
+        clock: Clock,
+        steps: Scope,
+    ) -> None:
+        self._shards, self._times, self._clock, self._steps = shards, times, clock, steps
+
+    def serve(
+        self,
+        protocol: str,
+        context: RequestContext,
+        request: Any,
+        command: Callable[[GroupShard], Decision[R, Entry]],
+        failed: Callable[[int], R],
+        respond: Callable[[R], S],
+    ) -> S | Reply[S]:
+        """`respond` makes the response of the result of `command` or `failed`. All run again for a held heartbeat."""
+        group_id = request.group_id
+
+        def decide(is_repeated: bool, shard: GroupShard) -> Decision[R, Entry]:
+            decision = command(shard.check_dissolved(group_id, request.member_epoch))
+            if is_repeated:  # the session counts from the arrival of the request
+                session = "session", group_id, request.member_id
+                decision.lasting_timers = [timer for timer in decision.lasting_timers if timer.key != session]
+            elif getattr(request, "shutdown_application", False):  # the only change without a record
+                shard.changed(group_id)
+            return decision
+
+        def execute(is_repeated: bool) -> S | Reply[S]:
+            return mapped(self._shards.execute(group_id, partial(decide, is_repeated), failed), respond)
+
+        if context.long_poll is None or not self._times(group_id, protocol).is_paced:
+            return execute(False)
+        return self._steps.begin(self._paced(context.long_poll, context.api_version, request, execute))
+
+    def _paced(self, poll: LongPoll, version: int, request: Any, execute: Callable[[bool], Any]) -> Work[Any]:
+        group_id, now_ms = request.group_id, self._clock.monotonic_ms
+        arrived_ms, last, poll.last_heartbeat = now_ms(), poll.last_heartbeat, None
+        is_repeated = False
+        while True:
+            shard = self._shard(group_id)
+            seen = shard and shard.news.version
+            response = yield from waited(execute(is_repeated))
+            if response.error_code or response.member_epoch < 0:
+                return response
+            content, changes = response.encode(version), self._changes(request)
+            is_at_rest = changes is not None and last is not None and last[:3] == (group_id, content, changes)
+            if not is_at_rest or shard is None or arrived_ms - last.arrived_ms < _EARLY * last.interval_ms:
+                break
+            if shard.news.version == seen:
+                yield from self._hold(poll, shard, group_id, arrived_ms + last.interval_ms - _MARGIN_MS - now_ms())
+            if (shard.news.version, self._changes(request)) == (seen, changes):
+                break
+            is_repeated = True
+        since_ms = last.at_rest_since_ms if is_at_rest else now_ms()
+        if poll.is_java:
+            interval_ms = _java_interval_ms(now_ms() - since_ms)
+        else:
+            interval_ms = QUICK_INTERVAL_MS + (round(now_ms() - arrived_ms) if is_at_rest else 0)
+        interval_ms = response.heartbeat_interval_ms = min(interval_ms, response.heartbeat_interval_ms)
+        poll.last_heartbeat = _Beat(group_id, content, changes, arrived_ms, interval_ms, since_ms)
+        return response
+
+    def _hold(self, poll: LongPoll, shard: GroupShard, group_id: str, wait_ms: float) -> Work[None]:
+        """Wait for a change, for another request of the connection, or for `wait_ms`."""
+        if wait_ms > 0 and not poll.is_followed:
+            woken = shard.news.watch(group_id)
+            poll.end = partial(woken.resolve, None)
+            timer = self._clock.call_later(wait_ms, poll.end)
+            yield woken
+            timer.cancel()
+            poll.end = None
+
+    def _shard(self, group_id: str) -> GroupShard | None:
+        try:
+            return self._shards.shard(group_id)
+        except KafkaError:
+            return None
+
+    def _changes(self, request: Any) -> int | None:
+        """How often the group has changed. None: the member is gone or must give up work, or an assignment is due."""
+        shard = self._shard(request.group_id)
+        group = None if shard is None else shard.groups.get(request.group_id)
+        if not isinstance(group, EpochGroup) or (member := group.members.get(request.member_id)) is None:
+            return None
+        return None if getattr(member, "must_revoke", False) or group.epoch > group.target_epoch else group.changes
+
+
+def _java_interval_ms(at_rest_ms: float) -> int:
+    doublings = math.log2(max(at_rest_ms / _JAVA_REST_PER_INTERVAL / QUICK_INTERVAL_MS, 1))
+    return QUICK_INTERVAL_MS << int(doublings)

@@ -1,0 +1,57 @@
+"""A clock for nodes that share an event loop: when the loop stalls they all do, so none must count that as silence."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from klamm.runtime.clock import Clock, Timer
+
+_TICK_MS: Final = 50.0
+STALL_MS: Final = 100.0
+"""Of the time between two readings of the clock, no more than this counts."""
+
+
+class RunningClock:
+    """A `Clock` whose monotonic time and timers leave out the time in which its event loop did not run."""
+
+    def __init__(self, real: Clock) -> None:
+        self._real = real
+        self.time_ms, self.call_soon = real.time_ms, real.call_soon
+        self._last = real.monotonic_ms(), 0.0
+        """The last reading in real time, and the time left out until then. One value, as other threads read too."""
+        self._tick()
+
+    def monotonic_ms(self) -> float:
+        read_ms, stalled_ms = self._last
+        now_ms = self._real.monotonic_ms()
+        stalled_ms += max(now_ms - read_ms - STALL_MS, 0)
+        self._last = now_ms, stalled_ms
+        return now_ms - stalled_ms
+
+    def call_later(self, delay_ms: float, callback: Callable[[], None]) -> Timer:
+        return _Timer(self, self._real, delay_ms, callback)
+
+    def _tick(self) -> None:
+        self.monotonic_ms()
+        self._real.call_later(_TICK_MS, self._tick)
+
+
+class _Timer:
+    __slots__ = ("_callback", "_clock", "_due_ms", "_real", "_timer")
+
+    def __init__(self, clock: Clock, real: Clock, delay_ms: float, callback: Callable[[], None]) -> None:
+        self._clock, self._real, self._callback = clock, real, callback
+        self._due_ms = clock.monotonic_ms() + delay_ms
+        self._timer = real.call_later(delay_ms, self._fire)
+
+    def cancel(self) -> None:
+        self._timer.cancel()
+
+    def _fire(self) -> None:
+        left_ms = self._due_ms - self._clock.monotonic_ms()
+        if left_ms > 2:  # event loops round to milliseconds
+            self._timer = self._real.call_later(left_ms, self._fire)
+        else:
+            self._callback()

@@ -1,0 +1,81 @@
+"""With `klamm.lenient`, the response that creates a topic or partitions is sent when all brokers serve them.
+
+A broker lists a topic in its Metadata response when it has opened the partitions that it leads. So it is enough to ask
+each broker for the topics until it lists them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.kproto import apis, errors
+from klamm.kproto.codec import decode_in_steps
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.frame import read_request_header
+from klamm.kproto.messages.metadata import MetadataRequest
+from klamm.runtime.reply import Reply, gather
+from klamm.runtime.steps import Work
+from klamm.server.network.controller_wait import WAIT_MS
+from klamm.server.network.responses import decoded_response
+from klamm.server.network.routes import find_route
+
+if TYPE_CHECKING:
+    from klamm.kproto.request import RequestContext
+    from klamm.server.broker import Broker
+
+_RETRY_MS: Final = 5.0
+
+
+def after_creation(broker: Broker, context: RequestContext, frame: bytes, response: Any) -> Work[None]:
+    """Wait for what the controller has created for a CreateTopics or CreatePartitions request."""
+    route, version = find_route(context.api_key, apis.BROKER), context.api_version
+    assert route is not None
+    request, _ = yield from decode_in_steps(route.request, frame, read_request_header(memoryview(frame)).body, version)
+    if request.validate_only or response is None:
+        return
+    response = yield from decoded_response(response, route, version)
+    if context.api_key == apis.CREATE_TOPICS:
+        counts = {topic.name: 1 for topic in response.topics if not topic.error_code}
+    else:
+        requested = {topic.name: topic.count for topic in request.topics}
+        counts = {result.name: requested[result.name] for result in response.results if not result.error_code}
+    yield from served(broker, counts)
+
+
+def served(broker: Broker, counts: Mapping[str, int]) -> Work[None]:
+    """Wait until the active brokers serve topics with at least these numbers of partitions, or for `WAIT_MS`."""
+    if not counts:
+        return
+    over: Reply[None] = Reply()
+    timer = broker.clock.call_later(WAIT_MS, partial(over.resolve, None))
+    active = [each.broker_id for each in broker.metadata.image.cluster.brokers.values() if not each.fenced]
+    asking = gather([broker.runtime.steps.begin(_ask(broker, broker_id, counts, over)) for broker_id in active])
+    if isinstance(asking, Reply):
+        asking.then(lambda _: over.resolve(None))
+        yield over
+    timer.cancel()
+
+
+def _ask(broker: Broker, broker_id: int, counts: Mapping[str, int], over: Reply[None]) -> Work[None]:
+    topics = [MetadataRequest.MetadataRequestTopic(name=name) for name in counts]
+    request = MetadataRequest(topics=topics, allow_auto_topic_creation=False)
+    channel = broker.brokers.open(broker_id, "klamm-node-new-topics", WAIT_MS)
+    over.then(lambda _: channel.close())
+    while not over.is_resolved:
+        try:
+            response = yield channel.send(request)
+        except KafkaError:  # clients do not reach it either
+            return
+        if not any(_is_missing(topic, counts) for topic in response.topics):
+            return
+        pause: Reply[None] = Reply()
+        broker.clock.call_later(_RETRY_MS, partial(pause.resolve, None))
+        yield pause
+
+
+def _is_missing(topic: Any, counts: Mapping[str, int]) -> bool:
+    if topic.error_code:  # others, such as a refusal, do not pass
+        return bool(topic.error_code == errors.UNKNOWN_TOPIC_OR_PARTITION)
+    return len(topic.partitions) < counts[topic.name]
