@@ -81,17 +81,20 @@ async def advance(order: Order, *, by: Milliseconds) -> dict[str, Any]:
     }
 
 
-async def set_ages(order: Order, ages: LogAges) -> None:
-    """Replace the ages of stored state in all brokers."""
-    _remember(order, ages)
-    await order.until(lambda: order.on_brokers(_age, ages, 0))
+async def _forget_ages(order: Order) -> None:
+    remember_ages(order, LogAges())
+    await order.until(lambda: order.on_brokers(_age, LogAges(), 0))
 
 
-def _remember(order: Order, ages: LogAges) -> None:
+def remember_ages(order: Order, ages: LogAges) -> None:
+    """Brokers that start from now on get these."""
     cluster = order.cluster
     cluster.kept(Aged).ages = ages
-    cluster.repeated["ages"] = _resume, (ages,)
-    cluster.on_reset["ages"] = partial(set_ages, ages=LogAges())
+    if ages.advances.times_ms:
+        cluster.repeated["ages"], cluster.on_reset["ages"] = (_resume, (ages,)), _forget_ages
+    else:
+        cluster.repeated.pop("ages", None)
+        cluster.on_reset.pop("ages", None)
 
 
 async def _check_leaders(order: Order) -> None:
@@ -128,7 +131,7 @@ async def _add(order: Order, step_ms: int, aborted: set[_Transaction]) -> None:
         epochs, leaders = await order.until(lambda: order.on_any(_leader_epochs)), await positions(order)
         advances = ages.advances.with_another(await _next_millisecond(order), step_ms)
         ages = LogAges(advances, _marks(ages, epochs, leaders, step_ms))
-        _remember(order, ages)
+        remember_ages(order, ages)
     for timed_out in await order.until(lambda: order.on_brokers(_age, ages, step_ms)):
         aborted.update(timed_out)
     await order.until(lambda: order.on_brokers(_expire, {name for name, _ in aborted}))

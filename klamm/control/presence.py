@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 MemberKey = tuple[str, str]
 """The ids of a group and its member."""
 
-_OF_MEMBERS: Final = frozenset(
+OF_MEMBERS: Final = frozenset(
     {
         apis.JOIN_GROUP, apis.SYNC_GROUP, apis.HEARTBEAT, apis.CONSUMER_GROUP_HEARTBEAT, apis.SHARE_GROUP_HEARTBEAT,
         apis.STREAMS_GROUP_HEARTBEAT,
@@ -66,6 +66,10 @@ class Presence:
         heard = self._heard.get(member)
         return None if heard is None or heard.at_ms < since_ms else _is_open(heard.connection) and not heard.has_left
 
+    def interval_ms(self, member: MemberKey) -> float:
+        """The time between its heartbeats."""
+        return self._heard[member].interval_ms if member in self._heard else _USUAL_INTERVAL_MS
+
     def expelling(self, member: MemberKey) -> None:
         if member in self._heard:
             self._unaware.add(member)
@@ -82,7 +86,7 @@ class Presence:
         return sorted(self._unaware)
 
     def wants(self, context: RequestContext) -> bool:
-        return context.api_key in _OF_MEMBERS
+        return context.api_key in OF_MEMBERS
 
     def began(self, call: Call) -> None:
         if call.connection is not None:

@@ -35,6 +35,12 @@ async def await_followers(order: Order, leaders: Mapping[PartitionKey, Position]
     await order.until(lambda: order.on_brokers(_check_followers, leaders))
 
 
+async def await_replication(order: Order) -> None:
+    """Wait until all records that leaders have now are committed, and their in-sync followers know it."""
+    ends = {key: each._replace(high_watermark=each.next_offset) for key, each in (await positions(order)).items()}
+    await await_followers(order, ends)
+
+
 def _led(inside: Inside, topic: str | None) -> Work[list[tuple[PartitionKey, Position]]]:
     rows, pace = [], Pace(200)
     for led in list(inside.broker.replicas):

@@ -56,9 +56,9 @@ async def reset(order: Order) -> dict[str, Any]:
 
 async def _delete_all(order: Order) -> None:
     """Consumers create their topics again at once, and would not notice further partitions for minutes."""
-    counts = {name: count for read in await order.on_brokers(_read_topics) for name, count in read.items()}
+    counts = {name: count for read in await order.on_brokers(read_topics) for name, count in read.items()}
     counts |= {topic.name: max(topic.partitions, 0) for topic in (order.cluster.seed or Seed()).topics}
-    await order.on_brokers(_keep_counts, counts)
+    await order.on_brokers(keep_counts, counts)
     order.cluster.kept(Deleted).names.update(await order.on_any(_delete_topics))
 
 
@@ -97,7 +97,7 @@ def _abort(transactional_id: str, shard: TransactionShard) -> Decision[None, Any
     return shard.abort(transactional_id)
 
 
-def _read_topics(inside: Inside) -> Work[dict[str, int]]:
+def read_topics(inside: Inside) -> Work[dict[str, int]]:
     """Those that connected members of groups have subscribed to, with the numbers of their partitions."""
     known, presence, counts = inside.broker.metadata.image.topics.by_name, inside.kept(Presence), dict[str, int]()
     for group in [group for shard in inside.broker.groups.runtime.shards for group in shard.groups.values()]:
@@ -107,7 +107,7 @@ def _read_topics(inside: Inside) -> Work[dict[str, int]]:
     return counts
 
 
-def _keep_counts(inside: Inside, counts: dict[str, int]) -> Work[None]:
+def keep_counts(inside: Inside, counts: dict[str, int]) -> Work[None]:
     inside.broker.topics.known_counts = counts
     inside.kept(_Returns).names = set(counts)
     yield

@@ -21,9 +21,12 @@ if TYPE_CHECKING:
     from klamm.launch.plan import NodePlan
     from klamm.launch.runner import NodeRunner
     from klamm.log.dirs.loading import Progress
+    from klamm.runtime.network import Network
+    from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.http_services import HttpService
     from klamm.server.node import Node
+    from klamm.server.service import Service
 
 log = logging.getLogger(__name__)
 
@@ -58,6 +61,8 @@ class NodeInProcess:
         self._ending: asyncio.Future[None] | None = None
         self._services: Mapping[str, HttpService] = {}
         self._inside: Inside | None = None
+        self.before_clients: Callable[[Broker], None] | None = None
+        """Called in each start of a broker, before it serves a request."""
 
     async def start(self) -> None:
         """Raises ConfigError, LogDirError, StorageError, InvalidMetaProperties, KafkaError, ProtocolError, OSError."""
@@ -101,7 +106,12 @@ class NodeInProcess:
             from klamm.server.formatting import format_new_node
 
             format_new_node(config, self.disk, plan.feature_levels, plan.initial_voters)
-        new_services = None if services is None else services.new
+
+        def new_services(broker: Broker, network: Network) -> list[Service]:
+            if self.before_clients is not None:
+                self.before_clients(broker)
+            return [] if services is None else services.new(broker, network)
+
         node = self.node = Node(
             config,
             disk=self.disk,

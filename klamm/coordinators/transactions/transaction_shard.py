@@ -212,6 +212,11 @@ class TransactionShard:
         fenced = transitions.fence(old, ports.transaction_version(), ports.clock.time_ms(), ports.new_producer_id)
         return self._end(transactional_id, fenced, None)
 
+    def replace(self, transactional_id: str, transaction: Transaction) -> Decision[None, Entry]:
+        """Give an id without an open transaction another state of that kind."""
+        is_same = self.transactions.get(transactional_id) == transaction
+        return Decision(None, () if is_same else [self._record(transactional_id, transaction)])
+
     def complete(self, ending: Ending) -> Decision[None, Entry]:
         """All partitions have their markers."""
         transactional_id = ending.transactional_id

@@ -38,6 +38,11 @@ class _Node:
         found = bytes(memoryview(self.data)[position : position + size])
         return found.ljust(min(position + size, self._size) - position, b"\0") if self._size else found
 
+    def copy(self) -> _Node:
+        other = _Node(self.data)
+        other.modified_ms, other._size = self.modified_ms, self._size
+        return other
+
     def resize(self, size: int) -> None:
         del self.data[size:]
         self._size = size
@@ -114,6 +119,14 @@ class MemoryDisk:
         self._files: dict[str, _Node] = {}
         self._directories: dict[str, set[str]] = {"/": set()}
         self._locked: set[str] = set()
+
+    def copy(self) -> MemoryDisk:
+        """A disk with the same files and directories, without locks."""
+        other = MemoryDisk()
+        other._time_ms = self._time_ms
+        other._files = {path: node.copy() for path, node in self._files.items()}
+        other._directories = {path: set(children) for path, children in self._directories.items()}
+        return other
 
     def _node(self, path: str) -> _Node:
         node = self._files.get(path)

@@ -742,6 +742,11 @@ class PartitionLog:
         added_ms = self._added_to_producer if self.log_dir.ages.marks else None
         self.producers.remove_expired(now_ms - self.log_dir.producer_id_expiration_ms, added_ms)
 
+    def forget_producers(self) -> None:
+        """Forget all producers without an open transaction, also for a start after a clean stop."""
+        self.producers.remove_expired(INT64_MAX)
+        self.take_snapshot(self.next_offset)
+
     def _added_to_producer(self, entry: ProducerStateEntry) -> int:
         if entry.rows and entry.batches[-1].timestamp == entry.last_timestamp:
             return self.added_ms(entry.last_offset)

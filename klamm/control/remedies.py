@@ -1,0 +1,262 @@
+"""What must not go back in a `restore`, because connected clients remember it.
+
+Producer ids: one that is given out twice loses records as duplicates. Leader epochs: clients ignore metadata with lower
+ones. Transactional ids: a producer with a higher epoch than its coordinator's is fenced. Sequence numbers are
+forgotten instead, as any one is accepted from an unknown producer. Members are expelled, so that they give up their
+positions.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections import Counter
+from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from klamm.control import faults, sessions
+from klamm.control.errors import NotYet
+from klamm.control.groups import commit, remove_members
+from klamm.control.inside import Inside
+from klamm.control.order import Order
+from klamm.control.presence import OF_MEMBERS, SILENCE_MS, MemberKey, Presence
+from klamm.control.replicas import PartitionKey, await_replication
+from klamm.control.reset import keep_counts, read_topics
+from klamm.control.topics import Deleted
+from klamm.coordinators.groups.group_coordinator import GROUP_METADATA_TOPIC
+from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
+from klamm.kproto import apis, errors
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.metadata_records import ProducerIdsRecord
+from klamm.log.machine import Decision
+from klamm.runtime.steps import Work, in_parts, waited
+from klamm.server.topic_listing import INTERNAL_TOPICS
+
+if TYPE_CHECKING:
+    from klamm.coordinators.transactions.transaction import Transaction
+    from klamm.coordinators.transactions.transaction_shard import TransactionShard
+    from klamm.kproto.request import RequestContext
+    from klamm.kproto.schema import Message
+    from klamm.metadata.image.image import MetadataImage
+    from klamm.server.broker import Broker
+    from klamm.server.network.call import Call
+
+_RECORDS_PER_BATCH: Final = 1000
+_EXPELLED: Final = frozenset({errors.UNKNOWN_MEMBER_ID, errors.FENCED_MEMBER_EPOCH})
+
+
+class Known(NamedTuple):
+    """The state before a restore."""
+
+    image: MetadataImage
+    transactions: Mapping[str, Transaction]
+
+
+def transactions_of(brokers: Iterable[Broker]) -> dict[str, Transaction]:
+    shards = [shard for broker in brokers if broker.has_transactions for shard in broker.transactions.runtime.shards]
+    return {name: transaction for shard in shards for name, transaction in shard.transactions.items()}
+
+
+# -- metadata --
+
+
+def raise_epochs(epochs: dict[PartitionKey, int], now: MetadataImage, wanted: MetadataImage) -> None:
+    """Add the leader epochs that clients may have seen. That of a deleted topic has risen once a record at most."""
+    for image, is_past in ((now, False), (wanted, True)):
+        for topic_id, topic in image.topics.by_id.items():
+            unseen = now.offset if is_past and topic_id not in now.topics.by_id else 0
+            for index, partition in topic.partitions.items():
+                epochs[topic_id, index] = max(epochs.get((topic_id, index), 0), partition.leader_epoch) + unseen
+
+
+async def continue_metadata(
+    order: Order, known: Known, wanted: MetadataImage, epochs: Mapping[PartitionKey, int]
+) -> None:
+    """Also gives partitions the leaders of the snapshot: the start of the nodes has elected others."""
+
+    async def attempt() -> None:
+        next_id = known.image.next_producer_id
+        if not any([await order.on(node, _write_metadata, next_id, wanted, epochs) for node in order.running]):
+            raise NotYet("the cluster has no active controller")
+
+    await order.settle()
+    await order.until(attempt)
+    await order.settle()
+    order.cluster.kept(Deleted).names.update(known.image.topics.by_name.keys() - wanted.topics.by_name.keys())
+
+
+def _write_metadata(
+    inside: Inside, next_producer_id: int, wanted: MetadataImage, epochs: Mapping[PartitionKey, int]
+) -> Work[bool]:
+    """Returns whether this is the active controller."""
+    metadata = inside.broker.metadata
+    if not metadata.is_active:
+        return False
+    changes = list(_leaders(metadata.image, wanted, epochs))
+    if metadata.image.next_producer_id < next_producer_id:
+        changes.append(ProducerIdsRecord(broker_id=-1, broker_epoch=-1, next_producer_id=next_producer_id))
+    for records in in_parts(changes, _RECORDS_PER_BATCH):
+        yield from waited(metadata.execute(partial(Decision, None, records)))
+    return True
+
+
+def _leaders(now: MetadataImage, wanted: MetadataImage, epochs: Mapping[PartitionKey, int]) -> Iterator[Message]:
+    """Raises NotYet until the replicas are in sync again: then the controller has no other changes to make."""
+    for topic_id, topic in wanted.topics.by_id.items():
+        for index, before in topic.partitions.items():
+            partition = now.topics.by_id[topic_id].partitions[index]
+            if missing := set(before.isr) & set(partition.replicas) - set(partition.isr):
+                raise NotYet(f"broker {min(missing)} is not an in-sync replica of {topic.name}-{index} again")
+            leader = before.leader if before.leader in partition.isr else partition.leader
+            if leader != partition.leader or partition.leader_epoch <= epochs[topic_id, index]:
+                epoch = max(epochs[topic_id, index], partition.leader_epoch) + 1
+                new = partition._replace(
+                    leader=leader, leader_epoch=epoch, partition_epoch=partition.partition_epoch + 1
+                )
+                yield new.to_record(topic_id, index)
+
+
+async def _await_coordinators(order: Order, topic: str) -> None:
+    """A snapshot from before the first group or transaction lacks their topic."""
+    await order.until(lambda: order.on_any(_create_internal, topic))
+    await order.settle()
+    await order.until(lambda: order.on_brokers(_check_loaded))
+
+
+def _create_internal(inside: Inside, topic: str) -> Work[None]:
+    if topic not in inside.broker.metadata.image.topics.by_name:
+        yield from inside.broker.topics.create([topic])
+    if topic not in inside.broker.metadata.image.topics.by_name:
+        raise NotYet(f"topic {topic} does not exist")
+
+
+def _check_loaded(inside: Inside) -> Work[None]:
+    yield
+    broker = inside.broker
+    if broker.groups.runtime.is_loading or (broker.has_transactions and broker.transactions.runtime.is_loading):
+        raise NotYet(f"broker {broker.node_id} is loading its groups or transactions")
+
+
+# -- producers --
+
+
+async def continue_producers(order: Order, known: Known) -> None:
+    await await_replication(order)
+    await order.on_brokers(_forget_sequences)
+    if known.transactions:
+        await _await_coordinators(order, TRANSACTION_STATE_TOPIC)
+        await order.until(lambda: order.on_brokers(_adopt, known.transactions))
+
+
+def _forget_sequences(inside: Inside) -> Work[None]:
+    for log in list(inside.broker.log_dirs.logs.values()):
+        if log.producers.producers:
+            log.forget_producers()
+            yield
+
+
+def _adopt(inside: Inside, transactions: Mapping[str, Transaction]) -> Work[None]:
+    """Those that this broker coordinates."""
+    broker = inside.broker
+    for name, transaction in transactions.items():
+        if broker.replicas.leads(TRANSACTION_STATE_TOPIC, broker.transactions.partition_for(name)):
+            command = partial(_replace, name, transaction)
+            if code := (yield from waited(broker.transactions.runtime.execute(name, command, int))):
+                raise KafkaError(code)
+        yield
+
+
+def _replace(name: str, transaction: Transaction, shard: TransactionShard) -> Decision[int, Any]:
+    return shard.replace(name, transaction).map(lambda _: errors.NONE)
+
+
+# -- members --
+
+
+class FormerMembers:
+    """The members that are alive before a restore, and an `Observer` of their requests after it, in all brokers."""
+
+    def __init__(self, intervals_ms: Mapping[MemberKey, float], topics: Mapping[str, int]) -> None:
+        """`intervals_ms`: between the heartbeats of each. `topics`: what they read, with the numbers of partitions."""
+        self._intervals_ms, self._topics = intervals_ms, dict(topics)
+        self._unaware = set(intervals_ms)
+
+    @classmethod
+    async def of(cls, order: Order) -> FormerMembers:
+        intervals_ms: dict[MemberKey, float] = {}
+        topics: dict[str, int] = {}
+        for node in order.running:
+            if "broker" in node.serving.roles:
+                intervals_ms |= await order.on(node, _intervals_ms)
+                topics |= await order.on(node, read_topics)
+        return cls(intervals_ms, {name: count for name, count in topics.items() if name not in INTERNAL_TOPICS})
+
+    @contextlib.asynccontextmanager
+    async def expelled(self, order: Order) -> AsyncIterator[None]:
+        """Remove all members. Fetches are held until the end: a member would read on from its former position."""
+        if self._unaware:
+            await _await_coordinators(order, GROUP_METADATA_TOPIC)
+        await order.until(lambda: order.on_brokers(_expel_all, {group_id for group_id, _ in self._unaware}))
+        if not self._unaware:
+            yield
+            return
+        await order.on_brokers(keep_counts, self._topics)
+        rule = await faults.fault(order, do="hold", api=["Fetch", "ShareFetch"], times=1 << 40, optional=True)
+        try:
+            await order.on_brokers(_observe, self, True)
+            yield
+        finally:
+            await faults.clear(order, id=rule["id"])
+            await order.on_brokers(_observe, self, False)
+
+    async def await_aware(self, order: Order) -> int:
+        """Wait until members know that they are expelled, or are overdue. Returns the number of the former."""
+        clock, sizes = order.cluster.clock, Counter(group_id for group_id, _ in self._intervals_ms)
+        begun_ms = clock.monotonic_ms()
+
+        async def check() -> None:
+            # The response to a commit may have made one join again, without its former id.
+            back = Counter(group_id for found in await order.on_brokers(sessions.members) for group_id, _ in found)
+            self._unaware = {member for member in self._unaware if back[member[0]] < sizes[member[0]]}
+            for group_id, member_id in sorted(self._unaware):
+                if clock.monotonic_ms() < begun_ms + self._intervals_ms[group_id, member_id] + SILENCE_MS:
+                    raise NotYet(f"member {member_id} of group {group_id} has sent no heartbeat since the restore")
+
+        await order.until(check)
+        return len(self._intervals_ms) - len(self._unaware)
+
+    def wants(self, context: RequestContext) -> bool:
+        return context.api_key in OF_MEMBERS
+
+    def began(self, call: Call) -> None:
+        """Only responses matter."""
+
+    def ended(self, call: Call, response: Message | None) -> None:
+        request: Any = call.request
+        if request is not None and call.connection is not None and call.connection.is_open:
+            is_new = call.context.api_key != apis.HEARTBEAT and getattr(request, "member_epoch", 1) <= 0
+            if is_new or getattr(response, "error_code", errors.NONE) in _EXPELLED:
+                self._unaware.discard((request.group_id, request.member_id))
+
+
+def _intervals_ms(inside: Inside) -> Work[dict[MemberKey, float]]:
+    members = yield from sessions.members(inside)
+    return {member: inside.kept(Presence).interval_ms(member) for member, is_alive in members.items() if is_alive}
+
+
+def _observe(inside: Inside, observer: FormerMembers, is_on: bool) -> Work[None]:
+    inside.broker.observe(observer, is_on)
+    yield
+
+
+def _expel_all(inside: Inside, former: Collection[str]) -> Work[None]:
+    """Remove the members of the snapshot. Those of the `former` groups get UNKNOWN_MEMBER_ID, also without a group."""
+    broker, runtime = inside.broker, inside.broker.groups.runtime
+    yield from _check_loaded(inside)
+    for group_id in former:
+        if broker.replicas.leads(GROUP_METADATA_TOPIC, runtime.partition_for(group_id)):
+            runtime.shard(group_id).dissolved.add(group_id)
+    for group_id in [key for shard in runtime.shards for key, group in shard.groups.items() if group.members]:
+        remove_members(inside, group_id)
+        yield from commit(inside, group_id, lambda _: Decision(None))
+    broker.groups.events.clear()

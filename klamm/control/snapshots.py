@@ -1,0 +1,162 @@
+"""The controls `snapshot` and `restore`.
+
+A snapshot is a copy of the disks of all nodes, from one moment. `restore` kills the nodes and starts them on copies of
+that. Their clients are held meanwhile, as they remember what the nodes have forgotten: see `remedies.py`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, cast
+
+from klamm.control import remedies
+from klamm.control.ageing import Aged, remember_ages
+from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
+from klamm.control.order import Controlled, Node, Order
+from klamm.control.replicas import PartitionKey, await_replication
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.log.disk.log_ages import LogAges
+from klamm.log.disk.memory_disk import MemoryDisk
+from klamm.metadata.image.image import MetadataImage
+from klamm.server.broker import Broker
+from klamm.server.network.injected_fault import hold_clients
+
+if TYPE_CHECKING:
+    from klamm.server.node import Node as Server
+
+
+class NodeInMemory(Node, Protocol):
+    """What `NodeInProcess` has besides. `node`: that of its last start."""
+
+    disk: MemoryDisk
+    node: Server
+    before_clients: Callable[[Broker], None] | None
+
+
+class Snapshot(NamedTuple):
+    """`disks` are by node, and never used themselves."""
+
+    disks: Mapping[int, MemoryDisk]
+    image: MetadataImage
+    ages: LogAges
+
+
+class Snapshots:
+    """Those of a cluster. The id of the first one is 1. `epochs`: the highest leader epochs that clients may know."""
+
+    def __init__(self) -> None:
+        self.taken: list[Snapshot] = []
+        self.epochs: dict[PartitionKey, int] = {}
+
+
+async def snapshot(order: Order) -> dict[str, Any]:
+    nodes = await _nodes_in_memory(order, "snapshot")
+    await order.settle()
+    await await_replication(order)
+
+    async def take() -> Snapshot:
+        """In one turn of the event loop, in which no node does anything."""
+        if down := [node.serving.node_id for node in nodes if not node.is_ready]:
+            raise ControlError(CONFLICT, f"node {down[0]} is not running: a snapshot needs all nodes")
+        _check_transactions(nodes)
+        for node in nodes:
+            node.node.log_dirs.checkpoint_log_start_offsets()
+            node.node.log_dirs.checkpoint_high_watermarks()
+        disks = {node.serving.node_id: node.disk.copy() for node in nodes}
+        return Snapshot(disks, _latest_image(nodes), order.cluster.kept(Aged).ages)
+
+    taken = order.cluster.kept(Snapshots).taken
+    taken.append(await order.until(take))
+    return {"id": len(taken)}
+
+
+async def restore(order: Order, *, id: int) -> dict[str, Any]:
+    nodes, kept = await _nodes_in_memory(order, "restore"), order.cluster.kept(Snapshots)
+    if not 1 <= id <= len(kept.taken):
+        ids = f"the ids are 1 to {len(kept.taken)}" if kept.taken else "none has been taken"
+        raise ControlError(NOT_FOUND, f"there is no snapshot {id}: {ids}")
+    wanted, members = kept.taken[id - 1], await remedies.FormerMembers.of(order)
+
+    async def end_all() -> remedies.Known:
+        """No client gets anything between the check and the end of the nodes."""
+        _check_transactions(nodes)
+        transactions = remedies.transactions_of(_brokers(nodes))
+        for broker in _brokers(nodes):
+            hold_clients(broker)
+        await asyncio.gather(*(order.cluster.end_node(node, is_clean=False) for node in nodes))
+        return remedies.Known(_latest_image(nodes), transactions)
+
+    known = await order.until(end_all)
+    remedies.raise_epochs(kept.epochs, known.image, wanted.image)
+    remember_ages(order, wanted.ages)
+    for node in nodes:
+        node.disk = wanted.disks[node.serving.node_id].copy()
+    async with contextlib.AsyncExitStack() as fetches:
+        with _clients_held(nodes):
+            order.waits_for("the nodes are starting")
+            await _start_all(order.cluster, nodes)
+            await remedies.continue_metadata(order, known, wanted.image, kept.epochs)
+            await remedies.continue_producers(order, known)
+            await fetches.enter_async_context(members.expelled(order))
+        return {"rejoined_members": await members.await_aware(order)}
+
+
+async def _nodes_in_memory(order: Order, control: str) -> list[NodeInMemory]:
+    """Raises ControlError unless the whole cluster is in the memory of this process."""
+    for node_id, node in order.cluster.nodes.items():
+        disk = getattr(node, "disk", None)
+        if not isinstance(disk, MemoryDisk):
+            reason = "runs in a process of its own" if disk is None else "has its data on disk"
+            message = f"{control} needs all nodes in the memory of one process, but node {node_id} {reason}"
+            raise ControlError(CONFLICT, message)
+    if any("broker" in node.serving.roles for node in order.running):
+        await order.require_all_brokers()
+    return [cast(NodeInMemory, node) for node in order.cluster.nodes.values()]
+
+
+def _brokers(nodes: Sequence[NodeInMemory]) -> list[Broker]:
+    return [node.node.broker for node in nodes if node.is_ready and "broker" in node.serving.roles]
+
+
+def _latest_image(nodes: Sequence[NodeInMemory]) -> MetadataImage:
+    return max((node.node.metadata.image for node in nodes), key=lambda image: image.offset)
+
+
+def _check_transactions(nodes: Sequence[NodeInMemory]) -> None:
+    """Raises ControlError if one is open, and NotYet or KafkaError if that is not known or one is ending."""
+    brokers = _brokers(nodes)
+    if any(broker.has_transactions and broker.transactions.runtime.is_loading for broker in brokers):
+        raise KafkaError(errors.COORDINATOR_LOAD_IN_PROGRESS)
+    for name, transaction in remedies.transactions_of(brokers).items():
+        if transaction.is_ending:
+            raise NotYet(f"the transaction of {name} has not ended")
+        if transaction.state.text == "Ongoing":
+            raise ControlError(CONFLICT, f"the transaction of {name} is open: end it, or let it time out with advance")
+
+
+@contextlib.contextmanager
+def _clients_held(nodes: Sequence[NodeInMemory]) -> Iterator[None]:
+    """In the brokers that start meanwhile."""
+    with contextlib.ExitStack() as held:
+
+        def hold(broker: Broker) -> None:
+            held.callback(hold_clients(broker))
+
+        for node in nodes:
+            node.before_clients = hold
+            held.callback(partial(setattr, node, "before_clients", None))
+        yield
+
+
+async def _start_all(cluster: Controlled, nodes: Sequence[Node]) -> None:
+    """Together, as each needs the quorum. Raises ControlError."""
+    try:
+        async with asyncio.TaskGroup() as starts:
+            for node in nodes:
+                starts.create_task(cluster.start_node(node))
+    except ExceptionGroup as failures:
+        raise ControlError(CONFLICT, f"a node did not start from the snapshot: {failures.exceptions[0]}") from None
