@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import codecs
+import contextlib
 import importlib
 import io
 import os
@@ -144,6 +145,10 @@ def main(argv: Sequence[str] | None = None) -> int:
 
     A link to this command with the name of one of Kafka's tools runs that tool.
     """
+    if sys.platform == "win32":
+        from klamm.system.windows import report_closed_output
+
+        report_closed_output()
     if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.errors == "strict":
         codecs.register_error(_ESCAPE, _escape)
         sys.stdout.reconfigure(errors=_ESCAPE)
@@ -159,4 +164,6 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 130
     except BrokenPipeError:
         sys.stderr.close()
+        with contextlib.suppress(OSError):
+            sys.stdout.close()  # or the exit would try to write the rest again
         return 1

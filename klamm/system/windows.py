@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import errno
+import io
 import mmap
 import msvcrt
 import ntpath
@@ -15,6 +16,7 @@ import os
 import re
 import signal
 import socket
+import stat
 import sys
 import threading
 from ctypes import wintypes
@@ -348,6 +350,25 @@ def _is_readable(fd: int) -> bool:
     size = _DWORD()
     ctypes.set_last_error(0)
     return not _peek_pipe(msvcrt.get_osfhandle(fd), None, 0, None, ctypes.byref(size), None) or size.value > 0
+
+
+class _OutputPipe(io.FileIO):
+    def write(self, data: Any, /) -> int:
+        try:
+            return super().write(data)
+        except OSError as error:
+            if error.errno != errno.EINVAL:
+                raise
+            raise BrokenPipeError(errno.EPIPE, os.strerror(errno.EPIPE)) from None
+
+
+def report_closed_output() -> None:
+    """Have the standard output raise BrokenPipeError when its reader has ended, in place of "Invalid argument"."""
+    old = sys.stdout
+    if old is sys.__stdout__ and isinstance(old, io.TextIOWrapper) and stat.S_ISFIFO(os.fstat(old.fileno()).st_mode):
+        old.flush()
+        pipe = io.BufferedWriter(_OutputPipe(old.fileno(), "w", closefd=False))
+        sys.stdout = io.TextIOWrapper(pipe, old.encoding, old.errors, line_buffering=old.write_through)
 
 
 def has_parent(pid: int) -> bool:
