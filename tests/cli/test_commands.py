@@ -80,7 +80,7 @@ def test_json_lines_copy_every_part_of_a_record(cluster):
     assert klamm("produce", "target", "--json", stdin=lines).status == 0
     assert records_of("target") == records_of("source")
     values = klamm("consume", "target", "--exit", "-p", "2", "-f", "%v|").out
-    assert os.fsencode(values) == bytes(range(256)) + b"|null|"
+    assert values.encode(errors="surrogateescape") == bytes(range(256)) + b"|null|"
     done = klamm("produce", "narrow", "--json", stdin=lines)
     assert (done.status, done.err.count("narrow has no partition"), len(records_of("narrow"))) == (0, 1, len(data))
 
@@ -97,7 +97,7 @@ def test_json_lines_copy_every_part_of_a_record(cluster):
 def test_lines_of_any_editor(cluster, data, values):
     klamm("topics", "delete-records", "t", "--before", "end")
     assert klamm("produce", "t", stdin=data).status == 0
-    assert os.fsencode(klamm("consume", "t", "-e", "-f", "%v|").out) == values
+    assert klamm("consume", "t", "-e", "-f", "%v|").out.encode(errors="surrogateescape") == values
 
 
 def test_lines_across_chunks():
@@ -116,6 +116,7 @@ def test_many_records_keep_their_order(cluster):
     assert (done.status, done.err.startswith("klamm: MESSAGE_TOO_LARGE: line 2: ")) == (1, True)
 
 
+@pytest.mark.posix("a test cannot send Ctrl-C to one child")
 def test_a_closed_pipe_and_ctrl_c_end_quietly_and_commit_what_was_written(cluster):
     cluster.create_topic("piped")
     klamm("produce", "piped", stdin="a\nb\n")
@@ -318,6 +319,7 @@ def test_commands_follow_leaders_that_move(monkeypatch):
         ("kafka-consumer-groups --to-e", "--to-earliest"),
     ],
 )
+@pytest.mark.posix("needs a shell of POSIX")
 def test_bash_completes(typed, offered):
     ask = f'COMP_WORDS=(klamm {typed}); COMP_CWORD={len(typed.split())}; _klamm; echo "${{COMPREPLY[*]}}"'
     script = f"{klamm('completion', 'bash').out}\n{ask}"

@@ -179,6 +179,7 @@ def test_refused_arguments(tool, name: str, arguments: list[str], message: str) 
     assert message in err.splitlines()[0]
 
 
+@pytest.mark.posix("needs a shell of POSIX")
 def test_it_ends_with_the_program_that_reads_its_output(cluster: Cluster, tool) -> None:
     tool("kafka-console-producer", "--topic", "many", stdin="x\n" * 5000)
     command = f"{' '.join(TOOLS)} kafka-console-consumer --bootstrap-server {cluster.bootstrap_servers}"

@@ -155,6 +155,7 @@ def test_cub(cluster: Cluster, capsys: pytest.CaptureFixture[str], monkeypatch: 
     assert (run_tool("cub", ["ensure", "GIVEN"]), run_tool("cub", ["ensure", "MISSING"])) == (0, 1)
 
 
+@pytest.mark.posix("a test cannot send Ctrl-C to one child")
 def test_zookeeper_opens_its_port(tmp_path: Path) -> None:
     port = free_port()
     (tmp_path / "zookeeper.properties").write_text(f"tickTime=2000\nclientPort={port}\ndataDir=/nowhere\n")
@@ -173,6 +174,7 @@ def test_zookeeper_opens_its_port(tmp_path: Path) -> None:
         assert process.wait(20) == 0
 
 
+@pytest.mark.posix("symbolic links need a privilege")
 def test_a_link_runs_the_tool_that_it_is_named_after(tmp_path: Path) -> None:
     script = tmp_path / "klamm"
     script.write_text("import sys\nfrom klamm.cli.main import main\nsys.exit(main())\n")

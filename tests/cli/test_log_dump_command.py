@@ -216,6 +216,7 @@ def test_a_closed_pipe_is_no_error(tmp_path: Path, command: str) -> None:
     assert process.returncode == 1
 
 
+@pytest.mark.posix("it has no module resource")
 def test_memory_does_not_grow_with_the_file(tmp_path: Path) -> None:
     one = batch(0, 1, max_timestamp=TIME)
     path = tmp_path / "t-0" / "00000000000000000000.log"

@@ -77,6 +77,7 @@ def start(directory: Path) -> tuple[subprocess.Popen[bytes], dict[str, Any]]:
     return broker, wait_until_ready(broker, ready)
 
 
+@pytest.mark.posix("a test cannot send Ctrl-C to one child")
 def test_beside_a_running_broker(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Files that are being written do not look damaged. Nothing is locked or changed, and the broker continues."""
     broker, told = start(tmp_path)

@@ -62,6 +62,7 @@ def run(*arguments: str, capsys: pytest.CaptureFixture[str]) -> tuple[int, str, 
     return status, output.out, output.err
 
 
+@pytest.mark.posix("a test cannot send Ctrl-C to one child")
 def test_record_show_and_replay(cluster: Cluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     trace = tmp_path / "a.trace"
     proxy = ProxyProcess(tmp_path, cluster.bootstrap_servers, "--record", str(trace), "--json")
@@ -81,6 +82,7 @@ def test_record_show_and_replay(cluster: Cluster, tmp_path: Path, capsys: pytest
     assert (status, out.splitlines()[-1].split(";")[0]) == (0, "1 responses: 1 equal, 0 different")
 
 
+@pytest.mark.posix("a test cannot send Ctrl-C to one child")
 def test_a_replay_that_finds_a_difference(cluster: Cluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     trace = tmp_path / "a.trace"
     proxy = ProxyProcess(tmp_path, cluster.bootstrap_servers, "--record", str(trace), "--show", "none")
@@ -100,6 +102,7 @@ def test_a_replay_that_finds_a_difference(cluster: Cluster, tmp_path: Path, caps
     assert "2 of 3 matching requests" in err
 
 
+@pytest.mark.posix("a test cannot send Ctrl-C to one child")
 def test_tls_and_sasl_in_a_replay(
     cluster: Cluster, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -128,6 +131,7 @@ def test_tls_and_sasl_in_a_replay(
         assert (status, "cannot log in" in err) == (2, True)
 
 
+@pytest.mark.posix("a test cannot send Ctrl-C to one child")
 def test_a_recorded_password_and_a_client_certificate(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     trace = str(tmp_path / "a.trace")
     with Cluster(secure="mtls,plain") as secured:
@@ -144,6 +148,7 @@ def test_a_recorded_password_and_a_client_certificate(tmp_path: Path, capsys: py
         assert run("replay", trace, "--to", to, *trusting, capsys=capsys)[0] == 1
 
 
+@pytest.mark.posix("a test cannot send Ctrl-C to one child")
 def test_too_few_node_ports_cause_a_warning(tmp_path: Path) -> None:
     port = free_port()
     with Cluster(brokers=3) as three:
@@ -154,6 +159,7 @@ def test_too_few_node_ports_cause_a_warning(tmp_path: Path) -> None:
         assert proxy.stop()[1].count("the range of node ports is too small") == 1
 
 
+@pytest.mark.posix("a test cannot send Ctrl-C to one child")
 def test_a_signal_releases_what_is_held(cluster: Cluster, tmp_path: Path) -> None:
     rules = tmp_path / "rules.toml"
     rules.write_text('[[rule]]\napi = "ListGroups"\ndo = "hold"\n')
@@ -167,6 +173,7 @@ def test_a_signal_releases_what_is_held(cluster: Cluster, tmp_path: Path) -> Non
     proxy.stop()
 
 
+@pytest.mark.posix("a test cannot send Ctrl-C to one child")
 def test_a_reader_that_has_gone_does_not_stop_the_traffic(cluster: Cluster, tmp_path: Path) -> None:
     proxy = ProxyProcess(tmp_path, cluster.bootstrap_servers, "--record", "/dev/full")
     assert proxy.process.stdout is not None
@@ -223,6 +230,7 @@ def test_an_address_that_is_taken(cluster: Cluster, capsys: pytest.CaptureFixtur
     assert (status, "in use" in err) == (1, True)
 
 
+@pytest.mark.posix("a test cannot send Ctrl-C to one child")
 def test_a_trace_replaces_only_an_earlier_trace(
     cluster: Cluster, tmp_path: Path, capsys: pytest.CaptureFixture
 ) -> None:

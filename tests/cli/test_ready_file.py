@@ -52,6 +52,7 @@ def test_other_data_is_left_alone(tmp_path: Path, text: str) -> None:
     assert path.read_text() == text
 
 
+@pytest.mark.posix("symbolic links need a privilege")
 def test_a_link_is_followed(tmp_path: Path) -> None:
     target, link = tmp_path / "target", tmp_path / "link"
     link.symlink_to(target)
@@ -60,6 +61,7 @@ def test_a_link_is_followed(tmp_path: Path) -> None:
     assert json.loads(target.read_text()) == READY
 
 
+@pytest.mark.posix("it has no named pipes among files")
 def test_a_pipe_is_written_to_and_stays_one(tmp_path: Path) -> None:
     path = tmp_path / "pipe"
     os.mkfifo(path)
@@ -72,6 +74,7 @@ def test_a_pipe_is_written_to_and_stays_one(tmp_path: Path) -> None:
         os.close(reader)
 
 
+@pytest.mark.posix("it has no named pipes among files")
 def test_a_pipe_that_nothing_reads_is_no_reason_to_end(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     path = tmp_path / "pipe"
     os.mkfifo(path)
@@ -79,6 +82,7 @@ def test_a_pipe_that_nothing_reads_is_no_reason_to_end(tmp_path: Path, caplog: p
     assert "no process reads the pipe" in caplog.text
 
 
+@pytest.mark.posix("it has no /dev/fd")
 def test_a_pipe_without_a_path_of_its_own() -> None:
     reader, writer = os.pipe()
     try:
@@ -94,7 +98,7 @@ def test_standard_output(capsys: pytest.CaptureFixture[str]) -> None:
     assert json.loads(capsys.readouterr().out) == READY
 
 
-@pytest.mark.parametrize("name", ["/dev/stdout", "log"])
+@pytest.mark.parametrize("name", [pytest.param("/dev/stdout", marks=pytest.mark.posix("it has no /dev/stdout")), "log"])
 def test_a_file_that_the_output_goes_to_keeps_the_log(tmp_path: Path, name: str) -> None:
     code = (
         "import sys; from klamm.cli.ready_file import *; prepare_ready_file(sys.argv[1]); print('before', flush=True)\n"

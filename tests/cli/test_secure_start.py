@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import ssl
 from pathlib import Path
@@ -128,6 +129,7 @@ def test_client_properties_are_replaced_unless_they_are_the_users(tmp_path: Path
         assert file.read_text() == text
 
 
+@pytest.mark.posix("a name has no backslash")
 def test_java_finds_the_stores_in_any_folder(tmp_path: Path) -> None:
     folder = tmp_path / "Bücher \\ 𝄞"
     describe_clients(preset(["tls"], folder, "127.0.0.1", 0), "a:1", ClusterSpec(secure_dir=str(folder)))
@@ -197,7 +199,8 @@ def test_each_user_has_a_certificate(tmp_path):
     )
     alice.verify_directly_issued_by(authority)
     assert alice.subject.rfc4514_string() == "CN=alice"
-    assert [(tmp_path / name).stat().st_mode & 0o777 for name in ("alice.pem", "ca.pem")] == [0o600, 0o644]
+    if os.name == "posix":
+        assert [(tmp_path / name).stat().st_mode & 0o777 for name in ("alice.pem", "ca.pem")] == [0o600, 0o644]
 
 
 @pytest.mark.parametrize(

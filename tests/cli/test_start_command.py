@@ -86,6 +86,7 @@ def started(directory: Path, *arguments: str, **environment: str) -> Iterator[tu
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.posix("a test cannot send Ctrl-C to one child")
 def test_it_has_its_directory_and_port_alone_and_stops_cleanly(tmp_path: Path, number: int) -> None:
     with started(tmp_path, "--data-dir", "d") as (process, ready):
         row = {"id": 1, "pid": process.pid, "address": ready["bootstrap_servers"], "roles": ["broker", "controller"]}
@@ -135,7 +136,7 @@ def test_topics_outlive_a_kill(tmp_path: Path) -> None:
         (["--override", "num.partitions"], ["key=value"]),
         (["--config", "/no/such/file"], ["/no/such/file"]),
         (["--override", "listeners=NONSENSE"], ["listeners"]),
-        (["--data-dir", "/proc/nothing"], ["/proc/nothing"]),
+        pytest.param(["--data-dir", "/proc/nothing"], ["/proc/nothing"], marks=pytest.mark.posix("it has no /proc")),
         (["--brokers", "0"], ["--brokers", "at least one"]),
         (["--brokers", "3", "--override", "node.id=4"], ["node.id", "klamm chooses it"]),
         (["--controllers", "3"], ["--brokers"]),
@@ -259,6 +260,7 @@ def test_format_as_one_of_three_controllers(tmp_path: Path) -> None:
     assert decode_snapshot(first.read_bytes(), "f").voters is None
 
 
+@pytest.mark.posix("a test cannot send Ctrl-C to one child")
 def test_a_cluster_of_one_process(tmp_path: Path) -> None:
     with started(tmp_path, "--data-dir", "d", "--brokers", "1") as (process, ready):
         (row,) = ready["nodes"]
@@ -278,6 +280,7 @@ def test_a_cluster_of_one_process(tmp_path: Path) -> None:
     assert "node-1" in single.stderr
 
 
+@pytest.mark.posix("a test cannot send Ctrl-C to one child")
 def test_a_cluster_from_a_spec_in_memory_leaves_no_file(tmp_path: Path) -> None:
     environment = {"TMPDIR": str(tmp_path / "tmp")}
     (tmp_path / "tmp").mkdir()
@@ -304,6 +307,7 @@ def test_version_and_help() -> None:
     assert run_here("nonsense").returncode == 2
 
 
+@pytest.mark.posix("a name has no backslash")
 def test_a_cluster_in_an_odd_folder_with_modules_of_the_user_and_secrets_of_a_provider(tmp_path: Path) -> None:
     tmp_path = tmp_path / "Example, Inc \\ ${x} Bücher"
     tmp_path.mkdir()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import signal
 import subprocess
 import sys
 from collections.abc import Callable
@@ -34,12 +33,13 @@ def serve(base: Path) -> tuple[subprocess.Popen[str], str]:
     """Start a node on the two directories. Returns it and its address."""
     ready = base / "ready.json"
     ready.unlink(missing_ok=True)
-    node = subprocess.Popen(command(base), stderr=subprocess.PIPE, text=True)
+    node = subprocess.Popen(
+        command(base, "--stop-on-stdin-close"), stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+    )
     return node, wait_until_ready(node, ready)["bootstrap_servers"]
 
 
 def stop(node: subprocess.Popen[str]) -> str:
-    node.send_signal(signal.SIGTERM)
     said = node.communicate(timeout=30)[1]
     assert node.returncode == 0, said
     return said

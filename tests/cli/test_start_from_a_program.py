@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 
 from compat.harness.waiting import wait_until, wait_until_ready
+from klamm.system.calls import SYSTEM
 from klamm.testing.wire import WireClient
 from tests.cli.test_start_command import QUICK, clean_environment
 
@@ -51,6 +52,8 @@ def started(*arguments: str) -> Iterator[Started]:
 
 
 def is_running(pid: int) -> bool:
+    if sys.platform == "win32":
+        return SYSTEM.has_parent(pid)  # of any process
     try:
         state = subprocess.check_output(["ps", "-o", "stat=", "-p", str(pid)], text=True)
     except subprocess.CalledProcessError:
@@ -82,6 +85,7 @@ def test_nodes_end_with_the_command(tmp_path: Path) -> None:
     assert (tmp_path / "node-1/data/.kafka_cleanshutdown").exists()
 
 
+@pytest.mark.posix("sends signals")
 def test_a_node_serves_a_parent_of_version_0_1(tmp_path: Path) -> None:
     """That parent restarts its nodes with the installed version. They leave at SIGUSR1, and end with a pipe."""
     reader, writer = os.pipe()
@@ -107,7 +111,7 @@ def test_it_stops_cleanly_when_the_program_that_started_it_is_killed(tmp_path: P
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, cwd=ROOT) as parent:
         assert parent.stdout is not None
         pid = json.loads(parent.stdout.readline())["nodes"][0]["pid"]
-        parent.send_signal(signal.SIGKILL)
+        parent.kill()
         parent.wait()
         wait_until(lambda: not is_running(pid), "klamm has stopped")
     assert (tmp_path / "data/.kafka_cleanshutdown").exists()

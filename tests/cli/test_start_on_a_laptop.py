@@ -41,7 +41,9 @@ disk.sys = type("sys", (), {"platform": "darwin"})
 from klamm.cli.main import main
 sys.exit(main(sys.argv[1:]))
 """
-ODD = ["Drive - Example, Inc", "a,b", " space ", "back\\slash", "${env:HOME}", "Bücher 本", "-dash"]
+ODD = ["Drive - Example, Inc", "a,b", "Bücher 本", "-dash"]
+if sys.platform != "win32":
+    ODD += [" space ", "back\\slash", "${env:HOME}"]
 
 
 @contextmanager

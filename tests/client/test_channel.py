@@ -214,6 +214,7 @@ async def test_closing_fails_what_waits(peer: Peer, channel: Making) -> None:
     assert await failed(one.send(heartbeat(3)).future()) == errors.NETWORK_EXCEPTION
 
 
+@pytest.mark.posix("asyncio ends a connection before it resets it")
 async def test_what_has_no_answer_is_not_delivered_late(peer: Peer, channel: Making) -> None:
     """The connection is reset, so that unsent requests are discarded."""
     idle, waiting = channel(), channel()

@@ -96,6 +96,7 @@ async def test_the_name_is_free_after_a_deletion() -> None:
     await stop(served)
 
 
+@pytest.mark.posix("a path in memory would get a drive")
 async def test_the_controller_knows_of_the_file_system_of_another_broker() -> None:
     first = await start(MemoryDisk())
     endpoint = first.node.metadata.controller_endpoint

@@ -67,6 +67,7 @@ def test_a_frozen_clock_is_not_the_brokers(any_loop, date, is_frozen_first):
     assert began_ms <= timestamp <= time.time() * 1000 + 20
 
 
+@pytest.mark.posix("asyncio reads the time when it closes a loop")
 def test_no_wait_reads_the_tests_clock(any_loop, monkeypatch):
     def forbidden(*_):
         raise AssertionError("klamm has used the module time")

@@ -14,6 +14,7 @@ from klamm.server.config.listeners import Endpoint
 from klamm.server.config.properties import parse_properties
 from klamm.server.config.setting import Origin
 from klamm.server.config.values import ConfigError
+from klamm.system.paths import absolute
 
 
 def load(properties: str = "", **more: object) -> BrokerConfig:
@@ -67,10 +68,11 @@ def test_typed_getters() -> None:
     assert config.bool("delete.topic.enable") is True
     assert config.string("compression.type") == "producer"
     assert config.string("ssl.key.password") == "secret"
-    assert config.list("log.dirs") == ("/a", "/b") == config.log_dirs
+    assert config.list("log.dirs") == ("/a", "/b")
+    assert config.log_dirs == (absolute("/a"), absolute("/b"))
     assert config.strings("advertised.listeners") == ()
     assert config.get("log.retention.ms") is None
-    assert config.metadata_log_dir == "/a"
+    assert config.metadata_log_dir == absolute("/a")
     for getter in (config.int, config.double, config.bool, config.strings):
         with pytest.raises(TypeError):
             getter("compression.type")

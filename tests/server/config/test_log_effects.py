@@ -215,6 +215,7 @@ def test_producers_are_forgotten(expiration_ms: int, check_ms: int) -> None:
 
 
 @pytest.mark.settings("metadata.log.dir", "log.dir", "log.dirs")
+@pytest.mark.posix("a path in memory would get a drive")
 def test_where_the_data_is() -> None:
     async def story(world: World) -> Any:
         await world.create_topic("t")

@@ -191,7 +191,9 @@ async def test_a_half_closed_peer_still_gets_its_responses() -> None:
         writer.close()
 
 
-@pytest.mark.parametrize("reset", [True, False])
+@pytest.mark.parametrize(
+    "reset", [pytest.param(True, marks=pytest.mark.posix("asyncio ends a connection before it resets it")), False]
+)
 async def test_a_closed_connection_leaves_nothing(reset: bool) -> None:
     """A reset ends the connection at once, an end of stream after the last response."""
     loop = asyncio.get_running_loop()

@@ -26,6 +26,8 @@ from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.handlers import describe_log_dirs
 from klamm.server.node import Node
 
+pytestmark = pytest.mark.posix("a path in memory would get a drive")
+
 DIRS = ("/first", "/second")
 
 

@@ -27,6 +27,8 @@ from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
 
+pytestmark = pytest.mark.posix("a path in memory would get a drive")
+
 
 class FailingDisk(MemoryDisk):
     """Atomic writes below the paths in `broken` fail."""

@@ -21,6 +21,8 @@ from klamm.server.replication.partition import Partition
 from tests.server.replication.replication_lab import TOPIC_ID, Lab, batch
 from tests.server.replication.test_log_dir_failure import DIRS, append, create, in_directory, partition, start
 
+pytestmark = pytest.mark.posix("a path in memory would get a drive")
+
 
 async def stopped(disk: Any) -> tuple[list[int], list[int]]:
     """A node with a record in each of four partitions, stopped; which of them were in which directory.

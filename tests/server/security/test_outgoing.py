@@ -93,7 +93,7 @@ def issuer(credentials):
 @pytest.mark.settings("sasl.login.callback.handler.class", "sasl.oauthbearer.jwt.retriever.class")
 async def test_a_node_gets_its_token_from_the_issuer(credentials, issuer):
     url, requests = issuer
-    trust = f'ssl.truststore.type="PEM" ssl.truststore.location="{credentials.folder}/ca.crt"'
+    trust = f'ssl.truststore.type="PEM" ssl.truststore.location="{credentials.folder.as_posix()}/ca.crt"'
     own = {
         "sasl.jaas.config": f"{TOKEN_MODULE} {trust};",
         "sasl.server.callback.handler.class": VALIDATOR,

@@ -37,7 +37,7 @@ async def test_a_token_in_a_file(tmp_path: Path) -> None:
     file = tmp_path / "my token"
     login = TokenLogin({URL: file.as_uri()}, {})
     async with broker(**SETTINGS) as node:
-        with pytest.raises(KafkaError, match=r"no token from file:.*No such file"):
+        with pytest.raises(KafkaError, match=r"no token from file:.*(No such file|WinError 2)"):
             await Client(node, login).ask(MetadataRequest(topics=[]))
         header, claims = "eyJhbGciOiJub25lIn0", "eyJzdWIiOiJib2IiLCJzY29wZSI6InJlYWQiLCJleHAiOjk5OTk5OTk5OTl9"
         file.write_text(f"{header}.{claims}.\n")
