@@ -147,6 +147,11 @@ def _add_test_arguments(parser: argparse.ArgumentParser) -> None:
         help=f"serve the controls for 'klamm control' over HTTP (default: {DEFAULT_HOST}:{CONTROL_PORT})",
     )
     group.add_argument(
+        "--api-versions",
+        metavar="LIMITS",
+        help="offer only the API versions of an older release, or limit single APIs: 2.8, or 3.9,Fetch=11",
+    )
+    group.add_argument(
         "--fault",
         dest="faults",
         metavar="RULE",

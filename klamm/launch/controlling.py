@@ -40,11 +40,13 @@ async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_co
             node.plan = node.plan._replace(faults=())
     if plan.seed is not None:
         await _plant(cluster, plan.seed)
+        for node in nodes:
+            node.plan = node.plan._replace(holds_clients=False)
     return cluster
 
 
 async def _plant(cluster: Controlled, seed: Seed) -> None:
-    from klamm.control.seeding import plant
+    from klamm.control.seeding import admit_clients, plant
 
     cluster.seed, order = seed, cluster.order(_SEEDING_S)
     if not any("broker" in node.serving.roles for node in order.running):
@@ -52,6 +54,7 @@ async def _plant(cluster: Controlled, seed: Seed) -> None:
         return
     try:
         await plant(seed, order)
+        await order.on_brokers(admit_clients)
     except ControlError as error:
         raise ValueError(error.message) from None
     except TimeoutError:

@@ -108,6 +108,10 @@ class NodeInProcess:
             format_new_node(config, self.disk, plan.feature_levels, plan.initial_voters)
 
         def new_services(broker: Broker, network: Network) -> list[Service]:
+            if plan.holds_clients:
+                from klamm.server.network.injected_fault import hold_clients
+
+                hold_clients(broker)
             if self.before_clients is not None:
                 self.before_clients(broker)
             return [] if services is None else services.new(broker, network)

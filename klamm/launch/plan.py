@@ -67,6 +67,8 @@ class NodePlan(NamedTuple):
     """Service -> `id@host:port` of that service on each broker."""
     console_remote: bool = False
     faults: Sequence[str] = ()
+    holds_clients: bool = False
+    """Their requests wait until what is declared for the start exists."""
     has_scram_users: bool = False
     cluster_dir: str | None = None
 
@@ -126,7 +128,7 @@ def plan_cluster(
         spec.config_file or "",
         properties,
         with_file_contents(environ),
-        dict(spec.settings),
+        {**spec.settings, **({} if spec.api_versions is None else {"klamm.api.versions": spec.api_versions})},
         in_memory=spec.memory,
         feature_levels=spec.feature_levels(),
         console_remote=spec.console_remote,
@@ -136,7 +138,7 @@ def plan_cluster(
     if spec.topics or spec.seed is not None or environ.get(CREATE_TOPICS, "").strip():
         from klamm.launch.declared import declared
 
-        seed = declared(spec, environ)
+        seed, common = declared(spec, environ), common._replace(holds_clients=True)
     if spec.brokers is None:
         return _plan_single(spec, common, held)._replace(seed=seed)
     if held is not None:

@@ -49,6 +49,8 @@ class ClusterSpec(NamedTuple):
     release_version: str | None = None
     features: Mapping[str, int] = {}
     """With `release_version`: the feature levels of a new cluster."""
+    api_versions: str | None = None
+    """The setting klamm.api.versions: a release of Kafka, or limits such as "Fetch=11", separated by commas."""
     faults: Sequence[str] = ()
     """Fault rules as for `klamm proxy --fault`. Each broker applies them to its clients, and counts for itself."""
     control: int | str | bool = False

@@ -311,7 +311,7 @@ def test_commands_follow_leaders_that_move(monkeypatch):
 @pytest.mark.parametrize(
     ("typed", "offered"),
     [
-        ("con", "consume"),
+        ("cons", "consume"),
         ("-b x:1 group de", "describe delete-offsets delete"),
         ("consume orders --from", "--from-beginning"),
         ("produce orders -z l", "lz4"),

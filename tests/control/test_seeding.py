@@ -1,14 +1,19 @@
 """Topics, schemas and records that are declared for the start."""
 
 import json
+import threading
 from urllib.request import urlopen
 
 import pytest
 
+from compat.harness.ports import free_port
+from klamm.control import seeding
 from klamm.control.topics import NewTopic
+from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.launch.declared import declared
 from klamm.launch.spec import ClusterSpec
 from klamm.testing import Cluster, ClusterError
+from klamm.testing.wire import WireClient
 from tests.control.members import produce
 
 SEED = """\
@@ -57,6 +62,31 @@ def test_they_exist_once_after_each_start_and_reset(tmp_path, brokers):
         check(cluster, b"own")
         cluster.reset()
         check(cluster)
+
+
+def test_the_first_response_has_them(monkeypatch):
+    port, responses, real_plant = free_port(), [], seeding.plant
+
+    def ask():
+        with WireClient(f"127.0.0.1:{port}") as client:
+            request = MetadataRequest(topics=[MetadataRequest.MetadataRequestTopic(name="t")])
+            responses.append(client.ask(request, 12, MetadataResponse))
+
+    def has_request(inside):
+        yield
+        return bool(inside.broker.request_counts.by_key)
+
+    async def plant(seed, order):
+        early.start()
+        while not await order.on_any(has_request):
+            pass
+        await real_plant(seed, order)
+
+    early = threading.Thread(target=ask)
+    monkeypatch.setattr(seeding, "plant", plant)
+    with Cluster(topics=["t:4"], config={"listeners": f"PLAINTEXT://127.0.0.1:{port}"}):
+        early.join()
+    assert len(responses[0].topics[0].partitions) == 4
 
 
 @pytest.mark.parametrize(
