@@ -8,10 +8,10 @@ and `nth` hold for the whole cluster, and the counts do not end with a node.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import itertools
 import os
-from collections.abc import Callable, Sequence
+from collections import Counter
+from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -93,7 +93,7 @@ async def adopt(cluster: Controlled, texts: Sequence[str]) -> None:
     ledger.of_start = texts
     for rule in rules.broker_rules(texts):
         ledger.add(rule)
-    for counts in await _on_running(cluster, _counts):  # clients can come before all nodes are ready
+    for counts in await cluster.on_running(_counts):  # clients can come before all nodes are ready
         for rule, (matched, applied) in zip(ledger.active, counts, strict=False):
             rule.matched, rule.applied = rule.matched + matched, rule.applied + applied
     await ledger.install(cluster)
@@ -101,17 +101,6 @@ async def adopt(cluster: Controlled, texts: Sequence[str]) -> None:
 
 def _brokers(cluster: Controlled) -> list[Node]:
     return [node for node in cluster.nodes.values() if "broker" in node.serving.roles]
-
-
-async def _on_running(cluster: Controlled, function: Callable[..., Any], *arguments: Any) -> list[Any]:
-    """The results inside the brokers that run, if any do."""
-
-    async def results(node: Node) -> list[Any]:
-        with contextlib.suppress(KafkaError):
-            return [await node.call(function, arguments)]
-        return []
-
-    return [each for of_node in await asyncio.gather(*map(results, _brokers(cluster))) for each in of_node]
 
 
 class Ledger:
@@ -122,8 +111,9 @@ class Ledger:
         self.of_start: Sequence[str] = ()
         self.known: dict[int, Rule] = {}
         """With those that have been removed."""
-        self.earlier_hits: dict[int, int] = {}
+        self._earlier_hits = Counter[int]()
         """Those of the rules of the start before the last reset."""
+        self._removed_ms: dict[int, int] = {}
         self._ids = itertools.count(1)
         self._misses: dict[int, tuple[dict[str, None], dict[str, None]]] = {}
         self._counting: list[asyncio.Task[None]] = []
@@ -138,6 +128,7 @@ class Ledger:
             oldest = next(key for key in self.known if key not in kept and key > len(self.of_start))
             del self.known[oldest]
             self._misses.pop(oldest, None)
+            self._removed_ms.pop(oldest, None)
 
     def rule(self, rule_id: int) -> Rule:
         """Raises ControlError."""
@@ -147,13 +138,15 @@ class Ledger:
 
     async def remove(self, cluster: Controlled, chosen: Sequence[Rule]) -> None:
         await self.look(cluster, chosen)
+        self._removed_ms |= {rule.id: cluster.clock.time_ms() for rule in chosen if rule in self.active}
         self.active[:] = [rule for rule in self.active if rule not in chosen]
         await self.install(cluster)
 
     async def _reset(self, order: Order) -> None:
         await self.remove(order.cluster, list(self.active))
+        self._removed_ms.clear()
         for rule_id, rule in enumerate(rules.broker_rules(self.of_start), 1):
-            self.earlier_hits[rule_id] = self.earlier_hits.get(rule_id, 0) + self.known[rule_id].applied
+            self._earlier_hits[rule_id] += self.known[rule_id].applied
             self.add(rule, rule_id)
         await self.install(order.cluster)
 
@@ -161,7 +154,7 @@ class Ledger:
         """Give the brokers the active rules. One that starts later gets those that are active then."""
         cluster.on_reset["faults"] = self._reset
         cluster.repeated["faults"] = _install, (self.active, os.getpid())
-        are_copies = await _on_running(cluster, _install, self.active, os.getpid())
+        are_copies = await cluster.on_running(_install, self.active, os.getpid())
         if any(are_copies) or not are_copies:
             self._counting = self._counting or [
                 asyncio.ensure_future(self._count_for(cluster, node)) for node in _brokers(cluster)
@@ -187,13 +180,19 @@ class Ledger:
     async def look(self, cluster: Controlled, chosen: Sequence[Rule]) -> int:
         """Collect what the brokers have seen for `shown`. Returns how many hits are still being handled."""
         underway = 0
-        for rows in await _on_running(cluster, _look, [rule.id for rule in chosen]):
+        for rows in await cluster.on_running(_look, [rule.id for rule in chosen]):
             for rule_id, count, near_misses, others in rows:
                 underway += count
                 kept = self._misses.setdefault(rule_id, ({}, {}))
                 kept[0].update(dict.fromkeys(near_misses))
                 kept[1].update(dict.fromkeys(others))
         return underway
+
+    async def shown_since(self, cluster: Controlled, time_ms: int) -> list[dict[str, Any]]:
+        """The rules that have been active since that time, and since the last reset."""
+        await self.look(cluster, self.active)
+        removed = {rule_id for rule_id, removed_ms in self._removed_ms.items() if removed_ms > time_ms}
+        return [self.shown(rule) for rule in self.known.values() if rule.id in removed or rule in self.active]
 
     def shown(self, rule: Rule) -> dict[str, Any]:
         """`saw`: requests that it did not match; those of its APIs, if there were any."""
@@ -209,8 +208,8 @@ class Ledger:
             text += (
                 f"never applied; the brokers saw {'instead: ' + '; '.join(saw) if saw else 'no request of a client'}"
             )
-        counted = {"id": rule.id, "rule": rule.name, "hits": rule.applied, "is_optional": rule.is_optional}
-        return {**counted, "saw": saw, "text": text}
+        counted = {"hits": rule.applied, "hits_before_reset": self._earlier_hits[rule.id]}
+        return {"id": rule.id, "rule": rule.name, **counted, "is_optional": rule.is_optional, "saw": saw, "text": text}
 
 
 # -- inside a broker --

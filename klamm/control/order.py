@@ -86,10 +86,23 @@ class Controlled:
         """Remember the state after the start, and watch what controls need to know."""
         from klamm.control.baseline import remember_metadata
         from klamm.control.presence import watch_members
+        from klamm.control.report import begin_report
 
         order = self.order(0)
         await order.repeat("members", watch_members)
+        await begin_report(order)
         await remember_metadata(order)
+
+    async def on_running(self, function: Callable[..., Any], *arguments: Any) -> list[Any]:
+        """The results of a function inside the brokers that run, if any do. One that ends meanwhile has none."""
+
+        async def results(node: Node) -> list[Any]:
+            with contextlib.suppress(KafkaError):
+                return [await node.call(function, arguments)]
+            return []
+
+        brokers = [node for node in self.nodes.values() if "broker" in node.serving.roles]
+        return [each for of_node in await asyncio.gather(*map(results, brokers)) for each in of_node]
 
     async def end_node(self, node: Node, *, is_clean: bool) -> None:
         """Stop or kill a node. Its owner does not take that for a failure."""

@@ -39,6 +39,7 @@ CONTROLS: Final[Mapping[str, Row]] = {
     "wait": Row("waits", "wait for a stable group, a lag, a number of records, or the hits of a fault"),
     "records": Row("records", "list the committed records of a topic", "topic"),
     "events": Row("groups", "list what has happened in a group", "group"),
+    "report": Row("report", "show the last requests with errors, events of groups, and warnings"),
     "fault": Row("faults", "add a fault rule", "do"),
     "clear": Row("faults", "remove fault rules, and release what they hold", "id"),
     "expel": Row("groups", "end the sessions of a group's members", "group"),

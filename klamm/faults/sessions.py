@@ -17,7 +17,7 @@ Key = tuple[str | bytes, int]
 class Sessions:
     """`known(request)`: the partitions of its session, in a broker. The proxy learns them from the requests."""
 
-    def __init__(self, known: Callable[[Any], Collection[Key] | None] = lambda _: None) -> None:
+    def __init__(self, known: Callable[[Any], Collection[Key]] | None = None) -> None:
         self._known = known
         self._learned: dict[int, dict[Key, None]] = {}
         self.left_out: dict[int, list[Key]] = {}
@@ -27,8 +27,8 @@ class Sessions:
         """The request with all partitions of its session."""
         if request.__schema__.key not in (apis.FETCH, apis.SHARE_FETCH):
             return request
-        if (known := self._known(request)) is not None:
-            return _with_partitions(request, known)
+        if self._known is not None:
+            return _with_partitions(request, self._known(request))
         whole = _with_partitions(request, self._learned.get(connection_id, ()))
         self._learned[connection_id] = dict.fromkeys(_keys(whole.topics))
         return whole

@@ -6,9 +6,12 @@ Fields are recognized by the names that Kafka's schemas give them, so this works
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import cache
+from itertools import islice
 from typing import Any, Final, NamedTuple, Protocol
 
 from klamm.kproto import errors
+from klamm.kproto.fields import Schema
 from klamm.kproto.schema import ZERO_UUID, Field, Message, Struct
 from klamm.kproto.uuids import uuid_text
 
@@ -148,9 +151,32 @@ class ReportedError(NamedTuple):
     message: str | None
 
 
-def errors_in(message: Message, names: TopicLookup) -> list[ReportedError]:
-    """Every error code of a response, nested ones too, in the order of the fields."""
-    return list(_errors(message, "", "", names))
+def errors_in(message: Message, names: TopicLookup, count_max: int | None = None) -> list[ReportedError]:
+    """The error codes of a response, nested ones too, in the order of the fields."""
+    return list(islice(_errors(message, "", "", names), count_max))
+
+
+def has_errors(struct: Any) -> bool:
+    """Whether `errors_in` finds any; much faster. Both skip the parts that are encoded already."""
+    if type(struct) is bytes:
+        return False
+    codes, arrays = _error_places(struct.__schema__)
+    for name in codes:
+        if getattr(struct, name):
+            return True
+    for name in arrays:
+        if type(rows := getattr(struct, name)) is list:
+            for row in rows:
+                if has_errors(row):
+                    return True
+    return False
+
+
+@cache
+def _error_places(schema: Schema) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """The fields with an error code, and the arrays that lead to one."""
+    arrays = (field.name for field in schema.fields if field.struct and any(_error_places(field.struct.__schema__)))
+    return tuple(field.name for field in schema.fields if field.name in _ERROR_FIELDS), tuple(arrays)
 
 
 def _errors(struct: Struct, parent: str, where: str, names: TopicLookup) -> Iterator[ReportedError]:
@@ -159,11 +185,10 @@ def _errors(struct: Struct, parent: str, where: str, names: TopicLookup) -> Iter
         code = getattr(struct, name, 0)
         if code:
             yield ReportedError(errors.name_of(code), where, getattr(struct, name.replace("_code", "_message"), None))
-    for field in struct.__schema__.fields:
-        value = getattr(struct, field.name)
-        if field.struct is not None and value is not None:
-            for item in value if field.array else [value]:
-                yield from _errors(item, field.name, where, names)
+    for name in _error_places(struct.__schema__)[1]:
+        if type(rows := getattr(struct, name)) is list:
+            for row in filter(has_errors, rows):
+                yield from _errors(row, name, where, names)
 
 
 def _where(struct: Struct, parent: str, outer: str, names: TopicLookup) -> str:

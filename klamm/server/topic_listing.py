@@ -3,14 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from klamm.kproto import errors
 from klamm.kproto.request import ReachedAddress, located
+from klamm.kproto.uuids import uuid_text
 from klamm.metadata.image.cluster import ClusterImage, Endpoint
 from klamm.metadata.image.partition import PartitionRegistration
 
+if TYPE_CHECKING:
+    from klamm.server.broker import Broker
+
 INTERNAL_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state", "__share_group_state"})
+
+
+class ImageNames(NamedTuple):
+    """A `TopicLookup`."""
+
+    broker: Broker
+
+    def name(self, topic_id: bytes) -> str:
+        topic = self.broker.metadata.image.topics.by_id.get(bytes(topic_id))
+        return uuid_text(topic_id) if topic is None else topic.name
 
 
 class BrokerAddress(NamedTuple):

@@ -6,18 +6,20 @@
         producer = KafkaProducer(bootstrap_servers=cluster.bootstrap_servers)
 
 `async with` works, too. `Cluster(brokers=3)` has three nodes, and each can be killed and restarted. The pytest plugin
-has fixtures with one broker: `klamm_cluster`, `klamm_module_cluster` and `klamm_session_cluster`.
+has the fixtures `klamm_cluster`, `klamm_module_cluster` and `klamm_session_cluster`, and the marker `klamm`.
 
 Begin with `cluster.py`. `background.py` runs the nodes beside the test, and `host.py` moves that to a child process.
 """
 
 import sys
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 __all__ = ["Cluster", "ClusterError", "ClusterNode", "ControlError", "Fault"]
 
 prefers_child = False
 """Whether a cluster without the argument `process` runs in a child process. The pytest plugin sets it."""
+watchers: list[Any] = []
+"""Each is told when a cluster has `started`, is `stopping`, or has `added` a fault rule. The pytest plugin has one."""
 
 if TYPE_CHECKING:
     from klamm.testing.cluster import Cluster, ClusterError, ClusterNode, ControlError, Fault

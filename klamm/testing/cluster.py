@@ -288,14 +288,20 @@ class Cluster(Controls):
                 background = self._background = runner_class(self._spec, as_processes=bool(self._process))
             self._owner = os.getpid()
             self._nodes = {node_id: ClusterNode(background, node) for node_id, node in background.nodes().items()}
+            for watcher in testing.watchers:
+                watcher.started(self)
         return self
 
     def stop(self) -> None:
         """Stop all nodes. Only a given `data_dir` remains. Can be called again, and does nothing in a forked child."""
-        background, self._background = self._background, None
-        if background is not None and os.getpid() == self._owner:
-            with _real_files(background):
-                background.stop()
+        try:
+            for watcher in testing.watchers if self._background is not None and os.getpid() == self._owner else ():
+                watcher.stopping(self)
+        finally:
+            background, self._background = self._background, None
+            if background is not None and os.getpid() == self._owner:
+                with _real_files(background):
+                    background.stop()
 
     def __enter__(self) -> Self:
         return self.start()

@@ -64,6 +64,10 @@ class Controls(ABC):
         """What has happened in a group, or in all, oldest first."""
         return list(self.control("events", group=group, timeout=timeout))
 
+    def report(self, since: int | None = None, *, timeout: Duration | None = None) -> Result:
+        """What the brokers have seen since the last reset, or a later time in ms since 1970. `text` is for people."""
+        return self._result("report", since=since, timeout=timeout)
+
     def fault(self, do: str, times: int | None = None, **match: Any) -> Fault:
         """Add a fault rule. As a context manager it is removed at the end, and fails if it has never applied.
 
@@ -123,6 +127,7 @@ class AsyncControls:
     def __init__(self, controls: Controls) -> None:
         self.reset, self.wait = _awaitable(controls.reset), _awaitable(controls.wait)
         self.records, self.events = _awaitable(controls.records), _awaitable(controls.events)
+        self.report = _awaitable(controls.report)
         self.fault, self.clear = _awaitable(controls.fault), _awaitable(controls.clear)
         self.expel, self.rebalance = _awaitable(controls.expel), _awaitable(controls.rebalance)
         self.compact, self.move = _awaitable(controls.compact), _awaitable(controls.move)

@@ -1,14 +1,16 @@
-"""The pytest plugin: a cluster as a fixture with function, module or session scope.
+"""The pytest plugin: a cluster as a fixture with function, module or session scope, and the marker `klamm` for its
+arguments. A fault rule that never applied fails its test, and the report of a failed test shows what the brokers saw.
 
 Each pytest-xdist worker has its own clusters, on free ports. klamm is only imported when a test uses a fixture.
 """
 
 from __future__ import annotations
 
+import contextlib
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
@@ -16,6 +18,11 @@ from klamm import testing
 
 if TYPE_CHECKING:
     from klamm.testing.cluster import Cluster
+    from klamm.testing.faults import Fault
+
+_MARKER: Final = "klamm"
+_SECTION: Final = "what klamm saw"
+_USE_OWN: Final = "use the fixture klamm_cluster"
 
 
 class _InstalledModules:
@@ -53,26 +60,164 @@ def pytest_configure(config: pytest.Config) -> None:
     former = testing.prefers_child  # a run can be inside another one
     testing.prefers_child = config.getoption("--klamm-process") or config.getini("klamm_process")
     config.add_cleanup(lambda: setattr(testing, "prefers_child", former))
+    config.addinivalue_line("markers", f"{_MARKER}(**arguments): those of klamm.testing.Cluster, for klamm's fixtures")
+    watcher = _Watcher()
+    config.pluginmanager.register(watcher, "klamm-watcher")
+    outer, testing.watchers = testing.watchers, [watcher]
+    config.add_cleanup(lambda: setattr(testing, "watchers", outer))
 
 
-def _cluster() -> Iterator[Cluster]:
-    with testing.Cluster() as cluster:
+# -- the marker --
+
+
+def _marks(node: pytest.Item | pytest.Collector) -> list[tuple[Any, pytest.Mark]]:
+    """Those with arguments, each with its node; the closest is the last."""
+    marks = [(each, mark) for each in node.listchain() for mark in each.own_markers if mark.name == _MARKER]
+    return [(each, mark) for each, mark in marks if mark.args or mark.kwargs]
+
+
+def _arguments(node: pytest.Item | pytest.Collector) -> dict[str, Any]:
+    merged: dict[str, Any] = {}
+    for _, mark in _marks(node):
+        if mark.args:
+            pytest.fail(f"the marker klamm takes its arguments by name, as in brokers=3, not {mark.args[0]!r}", False)
+        for name, value in mark.kwargs.items():
+            is_merged = name in ("config", "features") and all(
+                hasattr(each, "keys") for each in (merged.get(name), value)
+            )
+            merged[name] = {**merged[name], **value} if is_merged else value
+    return merged
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Refuse a marker that cannot apply to the cluster of a test."""
+    fixtures, marks = getattr(item, "fixturenames", ()), _marks(item)
+    if not marks or "klamm_cluster" in fixtures:
+        return
+    if "klamm_module_cluster" in fixtures:
+        if isinstance(marks[-1][0], pytest.Item | pytest.Class):
+            reason = "klamm_module_cluster takes only the marker klamm of its module"
+            pytest.fail(f"{reason}: set `pytestmark = pytest.mark.klamm(...)`, or {_USE_OWN}", False)
+    elif "klamm_session_cluster" in fixtures:
+        reason = "the marker klamm cannot apply to klamm_session_cluster, which all modules share"
+        pytest.fail(f"{reason}: {_USE_OWN} or klamm_module_cluster", False)
+
+
+# -- the fixtures --
+
+
+def _cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    arguments, reason = _arguments(request.node), ""
+    try:
+        cluster = testing.Cluster(**arguments)
+    except (TypeError, ValueError) as error:
+        reason = str(error).replace("Cluster.__init__()", "Cluster")
+    if reason:
+        pytest.fail(f"invalid marker klamm: {reason}", False)
+    with cluster:
+        faults = [testing.Fault(cluster, number) for number, _ in enumerate(arguments.get("faults", ()), 1)]
         yield cluster
+        if request.scope != "function" and (failures := [text for fault in faults if (text := _failure(fault))]):
+            pytest.fail("\n".join(failures), False)
 
 
 @pytest.fixture
-def klamm_cluster() -> Iterator[Cluster]:
-    """A new cluster for each test."""
-    yield from _cluster()
+def klamm_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    """A new cluster for each test, with the arguments of the markers `klamm`."""
+    request.node.has_klamm_cluster = True
+    yield from _cluster(request)
 
 
 @pytest.fixture(scope="module")
-def klamm_module_cluster() -> Iterator[Cluster]:
-    """One cluster for all tests of a module; `reset()` deletes its topics and groups."""
-    yield from _cluster()
+def klamm_module_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    """One cluster for all tests of a module, with the arguments of its marker `klamm`. See `reset()`."""
+    yield from _cluster(request)
 
 
 @pytest.fixture(scope="session")
-def klamm_session_cluster() -> Iterator[Cluster]:
-    """One cluster for the whole run, or for each xdist worker; `reset()` deletes its topics and groups."""
-    yield from _cluster()
+def klamm_session_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    """One cluster for the whole run, or for each xdist worker. `reset()` returns it to its first state."""
+    yield from _cluster(request)
+
+
+# -- rules that never applied, and reports --
+
+
+def _failure(fault: Fault) -> str:
+    with contextlib.suppress(testing.ClusterError):  # the cluster is gone, or hangs
+        return fault.failure()
+    return ""
+
+
+class _Watcher:
+    """Knows all clusters of the run, also those that no fixture of klamm has started."""
+
+    def __init__(self) -> None:
+        self._running: dict[Cluster, int] = {}
+        """With the time at which the current test began, in ms, or 0 if they have started since."""
+        self._reports: list[str] = []
+        """Of the clusters that the current test has stopped."""
+        self._faults: list[Fault] = []
+        self._failures: list[str] = []
+        self._wider_fixtures = 0
+        """How many are being set up. Their rules are for several tests."""
+
+    def started(self, cluster: Cluster) -> None:
+        self._running[cluster] = 0
+
+    def added(self, fault: Fault) -> None:
+        if not self._wider_fixtures:
+            self._faults.append(fault)
+
+    def stopping(self, cluster: Cluster) -> None:
+        """The test can still fail."""
+        if cluster in self._running:
+            self._reports.append(self._report(cluster))
+            del self._running[cluster]
+        self._check([fault for fault in self._faults if fault.cluster is cluster])
+
+    def _report(self, cluster: Cluster) -> str:
+        with contextlib.suppress(testing.ClusterError):
+            text = cluster.report(self._running[cluster], timeout=0)["text"]
+            return text and f"cluster {cluster.bootstrap_servers}\n{text}"
+        return ""
+
+    def _check(self, faults: list[Fault]) -> None:
+        for fault in faults:
+            self._faults.remove(fault)
+            if not fault.has_block and (failure := _failure(fault)):
+                self._failures.append(failure)
+                with contextlib.suppress(testing.ClusterError):
+                    fault.clear()  # or it would strike the next test
+
+    def pytest_runtest_logstart(self) -> None:
+        self._reports, self._faults, self._failures = [], [], []
+        if self._running:
+            from klamm.system import real_time
+
+            self._running = dict.fromkeys(self._running, real_time.time_ns() // 1_000_000)
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_fixture_setup(self, fixturedef: Any) -> Generator[None, Any, None]:
+        is_wider = fixturedef.scope != "function"
+        self._wider_fixtures += is_wider
+        yield
+        self._wider_fixtures -= is_wider
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_runtest_call(self, item: pytest.Item) -> None:
+        """pytest gets here only if the test itself has passed."""
+        self._check(list(self._faults))
+        if any(node is item for node, _ in _marks(item)) and not hasattr(item, "has_klamm_cluster"):
+            self._failures.append(f"the marker klamm has no effect on this test: {_USE_OWN}")
+        if self._failures:
+            pytest.fail("\n".join(self._failures), False)
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_makereport(self) -> Generator[None, Any, None]:
+        report = (yield).get_result()
+        if report.failed:
+            reports = [*self._reports, *map(self._report, list(self._running))]
+            if text := "\n\n".join(filter(None, reports)):
+                report.sections.append((_SECTION, text))

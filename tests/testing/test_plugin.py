@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
 from pathlib import Path
@@ -32,6 +33,169 @@ def test_the_server_is_loaded_late_and_from_its_bytecode(tmp_path: Path) -> None
     command = [sys.executable, "-m", "pytest", "-q", "--disable-plugin-autoload", "-p", "klamm.testing.plugin"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
     assert "2 passed" in done.stdout, done.stdout + done.stderr
+
+
+# -- one run of pytest with tests that pass and fail --
+
+RECORDING = """
+import json, pytest
+from klamm.kproto.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
+from klamm.testing.wire import WireClient
+
+outcomes = {}
+
+def pytest_runtest_logreport(report):
+    seen = "".join(text for title, text in report.sections if title == "what klamm saw")
+    if report.failed or report.when == "call":
+        outcomes[report.nodeid.rpartition("::")[2]] = [report.longreprtext if report.failed else "", seen]
+
+def pytest_sessionfinish():
+    with open("outcomes.json", "w") as file:
+        json.dump(outcomes, file)
+
+@pytest.fixture
+def beat():
+    def beat(cluster, client_id="app"):
+        with WireClient(cluster.bootstrap_servers, client_id=client_id) as client:
+            return client.ask(HeartbeatRequest(group_id="g"), 4, HeartbeatResponse).error_code
+    return beat
+"""
+MARKED = """
+import pytest
+
+pytestmark = pytest.mark.klamm(topics=["of-module"], config={"num.partitions": 2, "auto.create.topics.enable": False})
+
+def partitions(cluster):
+    cluster.create_topic("new", -1)
+    return cluster.leader("new", 1)
+
+@pytest.mark.klamm(topics=["of-class"], config={"log.retention.ms": 5})
+class TestClass:
+    def test_class(self, klamm_cluster):
+        assert klamm_cluster.topics() == ["of-class"]
+        assert partitions(klamm_cluster) == 1
+
+    @pytest.mark.klamm(topics=["of-function"], brokers=2)
+    @pytest.mark.parametrize("_", [pytest.param(0, marks=pytest.mark.klamm(topics=["of-case"]))])
+    def test_closest(self, klamm_cluster, _):
+        assert (klamm_cluster.topics(), len(klamm_cluster.nodes)) == (["of-case"], 2)
+
+    def test_class_and_module_fixture(self, klamm_module_cluster): ...
+
+def test_module(klamm_module_cluster):
+    assert klamm_module_cluster.topics() == ["of-module"]
+
+def test_no_cluster(): ...
+
+def test_session(klamm_session_cluster): ...
+
+@pytest.mark.klamm(brokers=2)
+def test_unused(): ...
+
+@pytest.mark.klamm(broker=2)
+def test_unknown(klamm_cluster): ...
+
+@pytest.mark.klamm(brokers=0)
+def test_invalid(klamm_cluster): ...
+
+@pytest.mark.klamm(3)
+def test_positional(klamm_cluster): ...
+"""
+FAULTS = """
+import logging, pytest
+from klamm.testing import Cluster
+
+RULE = "api=Heartbeat,do=error,error=FENCED_INSTANCE_ID"
+
+@pytest.fixture(scope="module")
+def for_several(klamm_session_cluster):
+    return klamm_session_cluster.fault("count", api="EndTxn")
+
+@pytest.mark.parametrize("fixture", ["klamm_cluster", "klamm_module_cluster", "klamm_session_cluster"])
+def test_never(request, fixture, beat):
+    cluster = request.getfixturevalue(fixture)
+    cluster.fault("lose_request", group="other")
+    beat(cluster, "earlier")
+
+@pytest.mark.klamm
+def test_applied(klamm_session_cluster, for_several, beat):
+    assert len(klamm_session_cluster.clear()["rules"]) == 1
+    klamm_session_cluster.fault("error", error="FENCED_INSTANCE_ID")
+    klamm_session_cluster.fault("hold", api="Fetch", optional=True)
+    beat(klamm_session_cluster, "earlier")
+    klamm_session_cluster.reset()
+    beat(klamm_session_cluster, "earlier")
+
+def test_shared_report(klamm_session_cluster, beat):
+    beat(klamm_session_cluster)
+    assert False
+
+@pytest.mark.klamm(faults=[RULE])
+def test_marked_never(klamm_cluster): ...
+
+@pytest.mark.klamm(faults=[RULE])
+def test_marked_applied(klamm_cluster, beat):
+    beat(klamm_cluster)
+    klamm_cluster.reset()
+
+def test_own_rule_of_the_start():
+    with Cluster(faults=[RULE]): ...
+
+def test_own_never():
+    with Cluster() as cluster:
+        cluster.fault("hold")
+
+def test_own_report(beat):
+    with Cluster(faults=[RULE]) as cluster:
+        code = beat(cluster)
+    assert not code
+"""
+OF_MODULE = """
+import pytest
+
+pytestmark = pytest.mark.klamm(faults=["api=Heartbeat,do=count", "api=EndTxn,do=count"])
+
+def test_first(klamm_module_cluster): ...
+
+def test_last(klamm_module_cluster, beat):
+    beat(klamm_module_cluster)
+"""
+FAILURES = {
+    "test_class_and_module_fixture": "klamm_module_cluster takes only the marker klamm of its module",
+    "test_session": "the marker klamm cannot apply to klamm_session_cluster",
+    "test_unused": "the marker klamm has no effect on this test",
+    "test_unknown": "invalid marker klamm: Cluster got an unexpected keyword argument 'broker'",
+    "test_invalid": "invalid marker klamm: brokers",
+    "test_positional": "takes its arguments by name",
+    **{
+        f"test_never[klamm_{scope}cluster]": "the brokers saw instead: Heartbeat v4 from earlier at node 1: group g"
+        for scope in ("", "module_", "session_")
+    },
+    "test_shared_report": "assert False",
+    "test_marked_never": "fault 1 (api=Heartbeat do=error error=FENCED_INSTANCE_ID) never applied",
+    "test_own_never": "fault 1 (do=hold) never applied",
+    "test_own_report": "assert not 82",
+    "test_last": "fault 2 (api=EndTxn do=count) never applied",
+}
+
+
+def test_markers_rules_and_reports(tmp_path: Path) -> None:
+    files = {"conftest": RECORDING, "test_marked": MARKED, "test_faults": FAULTS, "test_of_module": OF_MODULE}
+    for name, text in files.items():
+        (tmp_path / f"{name}.py").write_text(text)
+    options = ["--strict-markers", "-W", "error", "--disable-plugin-autoload", "-p", "klamm.testing.plugin"]
+    command = [sys.executable, "-m", "pytest", *options]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
+    outcomes = json.loads((tmp_path / "outcomes.json").read_text())
+    assert len(outcomes) == 22, done.stdout
+    assert {name for name, (failure, _) in outcomes.items() if failure} == FAILURES.keys(), done.stdout
+    for name, cause in FAILURES.items():
+        assert cause in outcomes[name][0]
+    assert "fault 1" not in outcomes["test_last"][0]
+    shared, own = outcomes["test_shared_report"][1], outcomes["test_own_report"][1]
+    assert "Heartbeat v4 from app at node 1: " in shared and "earlier" not in shared
+    assert "Heartbeat v4 from app at node 1: FENCED_INSTANCE_ID" in own and own.count("cluster ") == 1
+    assert "- what klamm saw -" in done.stdout
 
 
 def test_async_with_needs_no_loop_of_asyncio() -> None:

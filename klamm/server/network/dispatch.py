@@ -121,13 +121,16 @@ class Dispatcher:
             return [response_prefix(len(result), correlation_id, version >= route.tagged_from) + result]
         if result is None:
             return []
-        if (watch := self._broker.request_counts.watch) is not None:
-            watch(header.context, result)
+        watch = self._broker.request_counts.watch
         if isinstance(result, Message):
             if route.is_short(result):
+                if watch is not None:
+                    watch(header.context, result)
                 with suppress(ProtocolError):  # below it becomes an error that can be sent
                     return encode_response(result, version, correlation_id, version >= route.tagged_from)
         elif route.has_short_responses and isinstance(result, Reply):
+            if watch is not None:
+                watch(header.context, result)
             return _encoded_later(result, route, version, correlation_id)
         call = Call(self._broker, header, correlation_id=correlation_id)
         call.request = request

@@ -15,9 +15,9 @@ from klamm.faults.rule_set import Candidate, RuleSet, decide
 from klamm.faults.sessions import Sessions
 from klamm.kproto import apis
 from klamm.kproto.errors import ProtocolError
-from klamm.kproto.uuids import uuid_text
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import waited
+from klamm.server.topic_listing import ImageNames
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
@@ -45,16 +45,6 @@ class _Request(NamedTuple):
 
     def decoded_request(self) -> Message:
         return self.message
-
-
-class ImageNames(NamedTuple):
-    """A `TopicLookup`."""
-
-    broker: Broker
-
-    def name(self, topic_id: bytes) -> str:
-        topic = self.broker.metadata.image.topics.by_id.get(bytes(topic_id))
-        return uuid_text(topic_id) if topic is None else topic.name
 
 
 def faults_of(broker: Broker) -> BrokerFaults:
@@ -144,10 +134,12 @@ class BrokerFaults:
         """Requests that a rule did not match: those of its APIs, and others."""
         return list(self._states[rule].near_misses), list(self._states[rule].others)
 
-    def _session(self, request: Any) -> Collection[Key] | None:
+    def _session(self, request: Any) -> Collection[Key]:
         if request.__schema__.key == apis.FETCH:
             return self.broker.fetch_sessions.partitions(request.session_id)
-        return None
+        from klamm.server.shares.share_sessions import Member
+
+        return self.broker.shares.sessions.partitions(Member(request.group_id, request.member_id))
 
     def forget_connection(self, connection_id: int) -> None:
         self._rules.sessions.forget_connection(connection_id)

@@ -5,7 +5,7 @@ Unlike those of Fetch they belong to a member of a group, and end with its conne
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any, Final, NamedTuple
 
 from klamm.kproto import errors
@@ -99,6 +99,11 @@ class ShareSessions:
         else:
             session.epoch = 1 if epoch == _EPOCH_MAX else epoch + 1
         return session
+
+    def partitions(self, member: Member) -> Collection[PartitionId]:
+        """Those of a member's session; none if it has no session."""
+        session = self._sessions.get(member)
+        return () if session is None else session.partitions
 
     def has_members(self, group_id: str) -> bool:
         """Whether a group has a session on this broker."""

@@ -1,0 +1,174 @@
+"""The control `report`: what the brokers have seen, for the output of a test that has failed."""
+
+from __future__ import annotations
+
+import logging
+import os
+import threading
+from collections import deque
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.control.inside import Inside
+from klamm.control.order import Order
+from klamm.kproto.apis import APIS
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.message_summary import errors_in, has_errors
+from klamm.kproto.schema import Message
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Work
+from klamm.server.network.request_counts import is_node
+from klamm.server.topic_listing import ImageNames
+from klamm.system import real_time
+
+if TYPE_CHECKING:
+    from klamm.kproto.request import RequestContext
+    from klamm.server.broker import Broker
+
+_KEPT: Final = 500
+_SHOWN: Final = 20
+"""Of each kind, the last ones."""
+_ERRORS_MAX: Final = 3
+"""Of one response."""
+_TITLES: Final = {"errors": "requests with errors", "events": "events of groups", "warnings": "warnings"}
+
+Row = dict[str, Any]
+
+
+async def report(order: Order, *, since: int = 0) -> dict[str, Any]:
+    """`since`: a time in ms since 1970. What a node had noted is lost when it ends."""
+    seen = await order.cluster.on_running(_seen, since)
+    result: dict[str, Any] = {}
+    lines: list[str] = []
+    for kind, title in _TITLES.items():
+        of_all = [row for of_broker in seen for row in of_broker[kind]]
+        if kind == "warnings":  # nodes in one process have the same
+            of_all = list({row["id"]: {"time": row["time"], "text": row["text"]} for row in of_all}.values())
+        rows = _without_repetitions(sorted(of_all, key=lambda row: row["time"]))
+        result[kind] = rows[-_SHOWN:]
+        if rows:
+            lines.append(f"{title}{f' (the last {_SHOWN} of {len(rows)})' * (len(rows) > _SHOWN)}:")
+            lines += map(_line, result[kind])
+    result["faults"] = []
+    if "faults" in order.cluster.repeated:
+        from klamm.control.faults import Ledger
+
+        result["faults"] = await order.cluster.kept(Ledger).shown_since(order.cluster, since)
+        lines += ["fault rules:"] * bool(result["faults"]) + [f"  {row['text']}" for row in result["faults"][-_SHOWN:]]
+    if down := [str(node_id) for node_id, node in order.cluster.nodes.items() if not node.is_ready]:
+        lines.append(f"nodes that are not running: {', '.join(down)}")
+    return {**result, "text": "\n".join(lines)}
+
+
+async def begin_report(order: Order) -> None:
+    async def forget(order: Order) -> None:
+        await order.cluster.on_running(_forget)
+
+    order.cluster.on_reset["report"] = forget
+    await order.repeat("report", _watch)
+
+
+def _without_repetitions(rows: list[Row]) -> list[Row]:
+    """Each text once, with its `count`, in the place of the last."""
+    last: dict[str, Row] = {}
+    for row in rows:
+        last[row["text"]] = {**row, "count": last.pop(row["text"], {"count": 0})["count"] + 1}
+    return list(last.values())
+
+
+def _line(row: Row) -> str:
+    """The time is UTC."""
+    seconds, ms = divmod(row["time"] % 86_400_000, 1000)
+    repeated = f" ({row['count']} times)" * (row["count"] > 1)
+    return f"  {seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}.{ms:03} {row['text']}{repeated}"
+
+
+# -- inside a broker --
+
+
+class _Warnings(logging.Handler):
+    """Those of all nodes in this process. `loops`: the threads of their event loops, which tell clusters apart."""
+
+    def __init__(self) -> None:
+        super().__init__(logging.WARNING)
+        self.rows: deque[Row] = deque(maxlen=_KEPT)
+        self.loops: set[int] = set()
+        self._count = 0
+
+    def emit(self, record: logging.LogRecord) -> None:
+        error = record.exc_info and record.exc_info[1]
+        text = record.getMessage() + (f": {error!r}" if error else "")
+        self._count += 1
+        time_ms, thread = real_time.time_ns() // 1_000_000, threading.get_ident()
+        self.rows.append({"id": (os.getpid(), self._count), "time": time_ms, "thread": thread, "text": text[:500]})
+        # Python prints warnings only while there is no handler.
+        logger: logging.Logger | None = logging.getLogger(record.name)
+        while logger is not None and all(handler is self for handler in logger.handlers):
+            logger = logger.parent if logger.propagate else None
+        if logger is None and logging.lastResort is not None:
+            logging.lastResort.handle(record)
+
+
+_WARNINGS: Final = _Warnings()
+
+
+class _Failures:
+    """The last requests of clients that had errors. `began_ms`: warnings before it are those of others."""
+
+    def __init__(self, broker: Broker) -> None:
+        self._broker, self._controllers = broker, broker.config.listeners.controller_names
+        self.rows: deque[Row] = deque(maxlen=_KEPT)
+        self.began_ms = real_time.time_ns() // 1_000_000
+
+    def watch(self, context: RequestContext, result: object) -> None:
+        if isinstance(result, Message):
+            if has_errors(result):
+                self._note(context, result)
+        elif isinstance(result, Reply):
+            result.then(partial(self.watch, context))
+        elif isinstance(result, Exception):
+            self._note(context, result)
+
+    def _note(self, context: RequestContext, result: Message | Exception) -> None:
+        if is_node(context.client_id) or context.listener_name in self._controllers:
+            return
+        if isinstance(result, Message):
+            found = errors_in(result, ImageNames(self._broker), _ERRORS_MAX + 1)
+            words = [f"{each.name}{each.where and ' for '}{each.where[:100]}" for each in found[:_ERRORS_MAX]]
+            outcome = ", ".join(words + ["and more"] * (len(found) > _ERRORS_MAX))
+        else:
+            outcome = str(result) if isinstance(result, KafkaError) else f"connection closed: {result}"
+        api, node_id = APIS[context.api_key].name, self._broker.node_id
+        text = f"{api} v{context.api_version} from {context.client_id} at node {node_id}: {outcome}"
+        row = {"time": self._broker.clock.time_ms(), "node": node_id, "api": api, "client_id": context.client_id}
+        self.rows.append({**row, "text": text})
+
+
+def _watch(inside: Inside) -> Work[None]:
+    inside.broker.request_counts.watch = inside.kept(_Failures).watch
+    logging.getLogger("klamm").addHandler(_WARNINGS)
+    _WARNINGS.loops.add(threading.get_ident())
+    yield
+
+
+def _forget(inside: Inside) -> Work[None]:
+    failures = inside.kept(_Failures)
+    failures.rows.clear()
+    failures.began_ms = real_time.time_ns() // 1_000_000 + 1
+    yield
+
+
+def _seen(inside: Inside, since_ms: int) -> Work[dict[str, list[Row]]]:
+    yield
+    failures, others = inside.kept(_Failures), _WARNINGS.loops - {threading.get_ident()}
+    events = [
+        {
+            "time": event.time_ms,
+            "group": event.group_id,
+            "text": f"group {event.group_id}: {event.client_id}{event.client_id and ': '}{event.text}",
+        }
+        for event in inside.broker.groups.events.after(0)
+    ]
+    warnings = [row for row in list(_WARNINGS.rows) if row["thread"] not in others and row["time"] >= failures.began_ms]
+    seen = {"errors": failures.rows, "events": events, "warnings": warnings}
+    return {kind: [row for row in rows if row["time"] > since_ms] for kind, rows in seen.items()}

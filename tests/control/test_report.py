@@ -1,0 +1,88 @@
+"""`report`: requests with errors, events of groups, and warnings."""
+
+import logging
+import subprocess
+import sys
+
+import pytest
+
+from klamm.control.inside import Inside
+from klamm.kproto.messages.create_topics import CreateTopicsRequest
+from klamm.kproto.messages.fetch import FetchRequest
+from klamm.server.network.dispatch import Dispatcher
+from klamm.testing import Cluster
+from klamm.testing.wire import WireClient
+from tests.control.members import member
+from tests.proxy.test_item_errors import ask, produce
+
+
+def texts(cluster, kind, since=None):
+    return [(row["text"], row["count"]) for row in cluster.report(since)[kind]]
+
+
+def fetch(offset):
+    row = FetchRequest.FetchTopic.FetchPartition(partition=0, fetch_offset=offset, partition_max_bytes=1000)
+    return FetchRequest(topics=[FetchRequest.FetchTopic(topic="t", partitions=[row])])
+
+
+def test_errors_on_the_shortcut(monkeypatch):
+    with Cluster(topics=["t"]) as cluster, WireClient(cluster.bootstrap_servers, client_id="app") as client:
+        monkeypatch.delattr(Dispatcher, "_call")
+        for _ in range(2):
+            for request in (produce(("t", 0)), fetch(0), produce(("t", 7)), fetch(99)):
+                ask(client, request, 12)
+        ask(client, produce(*(("gone", index) for index in range(5))), 12)
+        gone = ", ".join(f"UNKNOWN_TOPIC_OR_PARTITION for gone-{index}" for index in range(3))
+        assert texts(cluster, "errors") == [
+            ("Produce v12 from app at node 1: UNKNOWN_TOPIC_OR_PARTITION for t-7", 2),
+            ("Fetch v12 from app at node 1: OFFSET_OUT_OF_RANGE for t-0", 2),
+            (f"Produce v12 from app at node 1: {gone}, and more", 1),
+        ]
+        assert cluster.report(cluster.report()["errors"][-1]["time"])["text"] == ""
+
+
+def test_forwarded_requests_faults_events_and_stopped_nodes():
+    with Cluster(brokers=2, controllers=1, topics=["t"], config={"offsets.topic.num.partitions": 1}) as cluster:
+        with WireClient(cluster.nodes[1].bootstrap_servers, client_id="app") as client:
+            ask(client, CreateTopicsRequest(topics=[CreateTopicsRequest.CreatableTopic(name="t")]), 7)
+            with cluster.fault("lose_request", name="loss"), pytest.raises(ConnectionError):
+                ask(client, fetch(0), 12)
+        assert texts(cluster, "errors") == [
+            ("CreateTopics v7 from app at node 1: TOPIC_ALREADY_EXISTS for t", 1),
+            ("Fetch v12 from app at node 1: connection closed: the fault rule loss applies", 1),
+        ]
+        with member(cluster):
+            cluster.wait(group="g")
+        text = cluster.report()["text"]
+        assert "events of groups:\n" in text and " group g: rdkafka: " in text and "fault 1 (loss) has 1 hit" in text
+        cluster.reset()
+        assert [cluster.report()[kind] for kind in ("errors", "events", "faults")] == [[], [], []]
+        cluster.nodes[2].kill()
+        assert cluster.report()["text"].endswith("nodes that are not running: 2")
+
+
+def warn(inside: Inside, text):
+    logging.getLogger("klamm.server").warning("%s", text)
+    yield
+
+
+def test_warnings_belong_to_their_cluster():
+    with Cluster(brokers=2) as one, Cluster() as two:
+        background = one._running()
+        background._call(background._controlled.nodes[1].call(warn, ["the disk is slow"]))
+        assert ("the disk is slow", 1) in texts(one, "warnings")
+        assert texts(two, "warnings") == []
+
+
+@pytest.mark.slow
+def test_python_still_prints_warnings():
+    script = """
+import logging
+from klamm.testing import Cluster
+with Cluster():
+    logging.getLogger("klamm.server").warning("first")
+    logging.basicConfig(format="own %(message)s")
+    logging.getLogger("klamm.server").warning("second")
+"""
+    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, timeout=120, check=True)
+    assert done.stderr.splitlines() == ["first", "own second"]
