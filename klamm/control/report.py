@@ -44,7 +44,9 @@ async def report(order: Order, *, since: int = 0) -> dict[str, Any]:
         of_all = [row for of_broker in seen for row in of_broker[kind]]
         if kind == "warnings":  # nodes in one process have the same
             of_all = list({row["id"]: {"time": row["time"], "text": row["text"]} for row in of_all}.values())
-        rows = _without_repetitions(sorted(of_all, key=lambda row: row["time"]))
+        rows = sorted(of_all, key=lambda row: row["time"])
+        if kind != "events":  # their order tells the story
+            rows = _without_repetitions(rows)
         result[kind] = rows[-_SHOWN:]
         if rows:
             lines.append(f"{title}{f' (the last {_SHOWN} of {len(rows)})' * (len(rows) > _SHOWN)}:")
@@ -79,7 +81,7 @@ def _without_repetitions(rows: list[Row]) -> list[Row]:
 def _line(row: Row) -> str:
     """The time is UTC."""
     seconds, ms = divmod(row["time"] % 86_400_000, 1000)
-    repeated = f" ({row['count']} times)" * (row["count"] > 1)
+    repeated = f" ({row['count']} times)" if row.get("count", 1) > 1 else ""
     return f"  {seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}.{ms:03} {row['text']}{repeated}"
 
 
@@ -165,7 +167,7 @@ def _seen(inside: Inside, since_ms: int) -> Work[dict[str, list[Row]]]:
         {
             "time": event.time_ms,
             "group": event.group_id,
-            "text": f"group {event.group_id}: {event.client_id}{event.client_id and ': '}{event.text}",
+            "text": ", ".join(filter(None, (f"group {event.group_id}: {event.kind}", event.member_id, event.text))),
         }
         for event in inside.broker.groups.events.after(0)
     ]

@@ -2,12 +2,14 @@
 
 import contextlib
 import json
+import subprocess
+import sys
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
 import pytest
 
-from compat.harness.waiting import wait_until
+from compat.harness.waiting import wait_until, wait_until_ready
 from klamm.kproto import errors
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from klamm.kproto.messages.produce import ProduceResponse
@@ -156,6 +158,22 @@ def test_the_whole_cluster_counts_together(process):
             assert client.receive(ListGroupsResponse, 4, 1).error_code == 0
         assert [listed(cluster, node) for node in (2, 1, 2)] == [0, errors.COORDINATOR_NOT_AVAILABLE, 0]
         assert [rule["id"] for rule in cluster.clear()["rules"]] == [1]
+
+
+@pytest.mark.soak
+def test_the_brokers_of_a_command_count_together(tmp_path):
+    rule, ready_file = "api=ListGroups,times=1,do=error,error=14", tmp_path / "ready"
+    start = [sys.executable, "-m", "klamm", "start", "--memory", "--port", "0", "--stop-on-stdin-close", "--fault"]
+    refused = subprocess.run([*start, "do=hold"], input="", capture_output=True, text=True, timeout=60, check=False)
+    assert refused.returncode and "do=hold needs --control" in refused.stderr
+    with subprocess.Popen(
+        [*start, rule, "--brokers", "2", "--ready-file", ready_file], stdin=subprocess.PIPE
+    ) as process:
+        codes = []
+        for address in wait_until_ready(process, ready_file)["bootstrap_servers"].split(","):
+            with WireClient(address) as client:
+                codes.append(client.ask(ListGroupsRequest(), 4, ListGroupsResponse).error_code)
+    assert codes == [FAILED, 0]
 
 
 def test_rules_outlast_the_only_broker():

@@ -54,7 +54,9 @@ def test_forwarded_requests_faults_events_and_stopped_nodes():
         with member(cluster):
             cluster.wait(group="g")
         text = cluster.report()["text"]
-        assert "events of groups:\n" in text and " group g: rdkafka: " in text and "fault 1 (loss) has 1 hit" in text
+        assert (
+            "events of groups:\n" in text and " group g: join, rdkafka-" in text and "fault 1 (loss) has 1 hit" in text
+        )
         cluster.reset()
         assert [cluster.report()[kind] for kind in ("errors", "events", "faults")] == [[], [], []]
         cluster.nodes[2].kill()

@@ -1,0 +1,104 @@
+"""Each recipe of docs/recipes.md passes with three clients, and fails if its application has the bug that it is about.
+
+`pytest compat/features/recipes --soak -k passes --durations=0` shows their times, with start and stop of the cluster.
+"""
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from compat.clients.java.jvm import compiled
+from compat.features.programs.test_pages import blocks
+from compat.harness import kafka_jars
+from klamm.testing import Cluster, ControlError
+
+pytestmark = pytest.mark.soak
+
+HERE = Path(__file__).parent
+SOURCES = {
+    "librdkafka": blocks(kafka_jars.ROOT / "docs/recipes.md", "python"),
+    "kafka-python": (HERE / "with_kafka_python.py").read_text("utf-8"),
+}
+BUGS = {
+    "lost_response": (r"(idempotence\W+)True", r"\1False"),
+    "death_in_a_batch": (r"(def bill\(.*\n.*\n)(.*\n.*\n)(.*commit.*\n)", r"\1\3\2"),
+    "failed_commit": (r"if record.value\S* not in charges", "if True"),
+    "moved_leader": (r'(acks\W+)"all"', r"\g<1>0"),
+    "retention": ('"earliest"', '"latest"'),
+    "transaction_timeout": (r"range\(3\)", "range(1)"),
+    "poison_record": (r'producer.\w+\("dead-orders".*', "pass"),
+}
+"""A pattern in the source of the application in Python, and its replacement."""
+SYMPTOMS = {
+    "lost_response": r"\[tea, tea\]",
+    "death_in_a_batch": r"got \[tea\]",
+    "failed_commit": r"\[tea, tea\]",
+    "moved_leader": "has 1 of 2 committed records",
+    "retention": r"\[tea, rice\]|has a lag of 2",
+    "transaction_timeout": r"got \[\]",
+    "poison_record": r"got \[\]",
+}
+CLIENTS = [*SOURCES, pytest.param("java", marks=pytest.mark.needs("java", "javac", "mvn"))]
+
+
+def recipes_in(source):
+    """Its tests by name. Their comparisons fail with the same words as in Java."""
+
+    def check(actual, expected):
+        shown = ", ".join(each.decode() if isinstance(each, bytes) else each for each in actual)
+        assert actual == expected, f"got [{shown}]"
+
+    scope = {"check": check}
+    exec(re.sub(r"assert (.*) == (.*)", r"check(\1, \2)", source), scope)
+    return {name.removeprefix("test_"): test for name, test in scope.items() if name.startswith("test_")}
+
+
+@pytest.fixture(scope="module")
+def java():
+    classpath = kafka_jars.classpath(kafka_jars.KAFKA, compiled("Recipes", kafka_jars.KAFKA, HERE))
+    command = [kafka_jars.program("java"), "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classpath, "Recipes"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        yield process
+        process.kill()
+
+
+@pytest.fixture(params=CLIENTS)
+def client(request):
+    """A source in Python, or the process of Java. Starting that is no part of a recipe's time."""
+    return SOURCES.get(request.param) or request.getfixturevalue("java")
+
+
+def run(client, recipe, *, has_bug):
+    is_java = not isinstance(client, str)
+    source = SOURCES["librdkafka"] if is_java else client
+    if has_bug:
+        source, count = re.subn(*BUGS[recipe], source)
+        assert count == 1
+    test = recipes_in(source)[recipe]
+    with Cluster(**test.pytestmark[0].kwargs, control=is_java) as cluster:
+        if is_java:
+            print(recipe, cluster.bootstrap_servers, cluster.control_url, has_bug, file=client.stdin, flush=True)
+            while not (line := client.stdout.readline()).startswith("outcome: "):  # Kafka's client logs here, too
+                assert line, "Java has ended"
+            assert line == "outcome: passed\n", line
+        else:
+            test(cluster)
+
+
+@pytest.mark.parametrize("name", SOURCES)
+def test_no_recipe_is_missing_or_sleeps(name):
+    assert recipes_in(SOURCES[name]).keys() == BUGS.keys()
+    assert "sleep" not in SOURCES[name] + (HERE / "Recipes.java").read_text("utf-8")
+
+
+@pytest.mark.parametrize("recipe", BUGS)
+def test_passes(client, recipe):
+    run(client, recipe, has_bug=False)
+
+
+@pytest.mark.parametrize("recipe", BUGS)
+def test_fails_with_its_bug(client, recipe):
+    with pytest.raises((AssertionError, ControlError), match=SYMPTOMS[recipe]):
+        run(client, recipe, has_bug=True)
