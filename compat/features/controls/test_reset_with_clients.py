@@ -54,7 +54,7 @@ class Application:
     def _poll(self):
         try:
             while not self.is_closing:
-                if records := self._consumer.poll(50):
+                if records := self._consumer.poll(1000):
                     self._consumer.commit()
                     self.values += [each.record.value for each in records]
         except Exception as error:
