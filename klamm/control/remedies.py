@@ -21,7 +21,7 @@ from klamm.control.inside import Inside
 from klamm.control.order import Order
 from klamm.control.presence import OF_MEMBERS, SILENCE_MS, MemberKey, Presence
 from klamm.control.replicas import PartitionKey, await_replication
-from klamm.control.reset import keep_counts, read_topics
+from klamm.control.returning import keep_counts, read_topics
 from klamm.control.topics import Deleted
 from klamm.coordinators.groups.group_coordinator import GROUP_METADATA_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC

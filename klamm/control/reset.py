@@ -6,7 +6,6 @@ finds no record of the last test.
 
 from __future__ import annotations
 
-import contextlib
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -17,6 +16,7 @@ from klamm.control.groups import commit, group_of, remove_members
 from klamm.control.inside import Inside
 from klamm.control.order import Order
 from klamm.control.presence import Presence
+from klamm.control.returning import prepare_return
 from klamm.control.seeding import Seed, plant
 from klamm.control.topics import Deleted
 from klamm.kproto import errors
@@ -25,11 +25,8 @@ from klamm.runtime.steps import Work
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
 if TYPE_CHECKING:
-    from klamm.coordinators.groups.group_shard import GroupShard
     from klamm.coordinators.transactions.transaction_shard import TransactionShard
     from klamm.log.machine import Decision
-    from klamm.metadata.image.image import MetadataDelta, MetadataImage
-    from klamm.server.broker import Broker
 
 
 async def reset(order: Order) -> dict[str, Any]:
@@ -55,10 +52,8 @@ async def reset(order: Order) -> dict[str, Any]:
 
 
 async def _delete_all(order: Order) -> None:
-    """Consumers create their topics again at once, and would not notice further partitions for minutes."""
-    counts = {name: count for read in await order.on_brokers(read_topics) for name, count in read.items()}
-    counts |= {topic.name: max(topic.partitions, 0) for topic in (order.cluster.seed or Seed()).topics}
-    await order.on_brokers(keep_counts, counts)
+    declared = (order.cluster.seed or Seed()).topics
+    await prepare_return(order, {topic.name: max(topic.partitions, 0) for topic in declared})
     order.cluster.kept(Deleted).names.update(await order.on_any(_delete_topics))
 
 
@@ -95,55 +90,6 @@ def _abort_transactions(inside: Inside) -> Work[None]:
 
 def _abort(transactional_id: str, shard: TransactionShard) -> Decision[None, Any]:
     return shard.abort(transactional_id)
-
-
-def read_topics(inside: Inside) -> Work[dict[str, int]]:
-    """Those that connected members of groups have subscribed to, with the numbers of their partitions."""
-    known, presence, counts = inside.broker.metadata.image.topics.by_name, inside.kept(Presence), dict[str, int]()
-    for group in [group for shard in inside.broker.groups.runtime.shards for group in shard.groups.values()]:
-        if any(presence.is_connected((group.group_id, member_id)) for member_id in group.members):
-            counts |= {name: len(topic.partitions) for name, topic in known.items() if group.is_subscribed(name)}
-            yield
-    return counts
-
-
-def keep_counts(inside: Inside, counts: dict[str, int]) -> Work[None]:
-    inside.broker.topics.known_counts = counts
-    inside.kept(_Returns).names = set(counts)
-    yield
-
-
-class _Returns:
-    """Rebalances a classic group whose members have joined again while their topic was gone.
-
-    librdkafka would notice the new topic only with its next refresh of the metadata, after five minutes.
-    """
-
-    def __init__(self, broker: Broker) -> None:
-        self._broker, self.names = broker, set[str]()
-        broker.metadata.add_publisher(self._publish)
-
-    def _publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        for topic_id in delta.topics.changed_topics if delta.topics is not None and self.names else ():
-            before, now = delta.image.topics.by_id.get(topic_id), image.topics.by_id.get(topic_id)
-            if (
-                now is not None
-                and now.name in self.names
-                and (not before or len(before.partitions) < len(now.partitions))
-            ):
-                self._rebalance(now.name)
-
-    def _rebalance(self, name: str) -> None:
-        runtime = self._broker.groups.runtime
-        for shard in runtime.shards:
-            for group in [shard.groups[group_id] for group_id in shard.dissolved & shard.groups.keys()]:
-                if group.type_name == groups.CLASSIC and not group.is_empty and group.is_subscribed(name):
-                    with contextlib.suppress(KafkaError):
-                        runtime.run(group.group_id, partial(_rebalance, group.group_id, f"topic {name} is back"))
-
-
-def _rebalance(group_id: str, reason: str, shard: GroupShard) -> Decision[None, Any]:
-    return shard.rebalance(group_id, reason)
 
 
 def _delete_topics(inside: Inside) -> Work[list[str]]:

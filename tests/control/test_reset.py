@@ -24,12 +24,14 @@ from confluent_kafka.admin import (
 )
 
 from compat.harness.waiting import wait_until
-from klamm.client import quotas
+from klamm.client import quotas, topics
 from klamm.client.blocking import Client
-from klamm.kproto.errors import KafkaError
+from klamm.kproto.errors import OUT_OF_ORDER_SEQUENCE_NUMBER, KafkaError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
+from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.kproto.messages.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
+from klamm.kproto.records import Record, build_batch
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 from tests.control.members import member, produce, producer_of
@@ -70,6 +72,28 @@ def test_a_consumer_that_is_back_before_its_topic_gets_it():
             assert cluster.wait(group="g")["members"][0]["partitions"] == {"t": [0, 1]}
             produce(cluster, "t", b"a", partition=1)
             wait_until(lambda: reader.values == [b"a"])
+
+
+def test_a_batch_does_not_overtake_one_that_was_sent_to_the_deleted_topic():
+    with Cluster(topics=["t"]) as cluster, WireClient(cluster.bootstrap_servers) as wire:
+
+        def send(sequence, producer_id=7):
+            batch = build_batch(
+                [Record(0, 0, None, b"v")], producer_id=producer_id, producer_epoch=0, base_sequence=sequence
+            )
+            topic = ProduceRequest.TopicProduceData
+            data = [topic(name="t", partition_data=[topic.PartitionProduceData(index=0, records=batch)])]
+            response = wire.ask(ProduceRequest(acks=-1, timeout_ms=5000, topic_data=data), 12, ProduceResponse)
+            return response.responses[0].partition_responses[0].error_code
+
+        assert [send(0), send(1), send(0, 8)] == [0, 0, 0]
+        for _ in range(2):
+            cluster.reset()
+        assert [send(3), send(2), send(3), send(0, 8), send(5, 9)] == [OUT_OF_ORDER_SEQUENCE_NUMBER, 0, 0, 0, 0]
+        with Client([cluster.bootstrap_servers], time) as client:
+            client.run(topics.delete_topics(["t"]))
+        cluster.create_topic("t")
+        assert send(9) == 0  # as in Kafka
 
 
 def test_groups_go_and_an_open_transaction_is_aborted():

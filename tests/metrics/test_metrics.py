@@ -29,7 +29,6 @@ from klamm.metadata.features import SUPPORTED
 from klamm.metrics.page import Page
 from klamm.metrics.partition_metrics import PartitionMetrics
 from klamm.runtime.steps import Work
-from klamm.system import posix
 from tests.loop_watchdog import LoopWatchdog
 from tests.served_node import ServedNode, served_node
 
@@ -185,9 +184,12 @@ async def test_values(served: ServedNode) -> None:
 
 
 @pytest.mark.parametrize(("platform", "unit"), [("darwin", 1), ("freebsd14", 1024)])
+@pytest.mark.posix("imitates macOS")
 async def test_memory_without_proc(
     served: ServedNode, platform: str, unit: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    from klamm.system import posix
+
     usage = SimpleNamespace(ru_maxrss=50_000)
     monkeypatch.setattr(posix.resource, "getrusage", lambda _: usage)
     monkeypatch.setattr(posix, "sys", SimpleNamespace(platform=platform))

@@ -48,6 +48,7 @@ def test_what_is_no_version(version: str) -> None:
         ("[ERROR] Could not transfer artifact: Connection refused", "is there a connection to a Maven repository"),
     ],
 )
+@pytest.mark.posix("needs a shell of POSIX")
 def test_jars_that_cannot_be_fetched(
     poms: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, says: str, hint: str
 ) -> None:

@@ -19,6 +19,8 @@ from klamm.log.producers.producer_entry import BATCHES_KEPT, NO_TXN, BatchMetada
 from klamm.log.segment.txn_index import AbortedTxn
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from klamm.log.disk.disk import Buffer
 
 STEPS_KEPT: Final = 512
@@ -27,6 +29,7 @@ _STEPS_LOOKED_AT: Final = 64
 EPOCH_RISES_SINCE: Final = 2
 """The transaction version in which each transaction of a producer has an epoch of its own (KIP-890)."""
 _EPOCH_MAX: Final = 32767
+_NONE: Final[Mapping[int, tuple[int, int]]] = {}
 
 _ENDS: Final = (records.CONTROL_ABORT, records.CONTROL_COMMIT)
 _MARKER: Final = struct.Struct(">h38x7sh3sib").unpack_from
@@ -89,6 +92,7 @@ class ProducerState:
         "_prune_at",
         "_steps",
         "_unreplicated",
+        "former",
         "high_watermark",
         "map_end_offset",
         "must_verify",
@@ -98,6 +102,8 @@ class ProducerState:
 
     def __init__(self) -> None:
         self.producers: dict[int, ProducerStateEntry] = {}
+        self.former: Mapping[int, tuple[int, int]] = _NONE
+        """Producer id -> its epoch and last sequence number in a deleted partition of this name, in tests."""
         self.map_end_offset = 0
         """The next offset after the last batch in this state."""
         self._ongoing: dict[int, int] = {}  # first offset -> producer id, oldest first
@@ -125,6 +131,9 @@ class ProducerState:
             self._check_verified(producer_id, producer_epoch, first_sequence)
         if entry is None:
             # Unknown producers may start with any sequence number, as retention may have removed their state.
+            epoch, last = self.former.get(producer_id, (NO_PRODUCER_EPOCH, NO_SEQUENCE))
+            if epoch == producer_epoch and first_sequence > last + 1:
+                raise _out_of_order(producer_id, first_sequence, last)
             return None
         rows = entry.rows
         if producer_epoch == entry.producer_epoch:
