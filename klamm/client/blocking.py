@@ -288,9 +288,9 @@ class Client:
             self._connections.pop(address).close()
         connection = WireClient(address, self._timeout_s, self._client_id, self._tls)
         try:
+            connection.versions()
             if self._login is not None:
                 connection.authenticate(self._login)
-            connection.versions()
         except BaseException:
             connection.close()
             raise

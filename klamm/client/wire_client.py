@@ -119,6 +119,8 @@ class WireClient:
 
         async def ask(request: Message, version: int) -> Any:
             name = type(request).__schema__.name.removesuffix("Request")
+            if self._versions is not None:
+                version = self.newest_version(request, version)
             return self.ask(request, version, message_class(f"{name}Response"))
 
         with suppress(StopIteration):

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from klamm.kproto.apis import APIS
 from klamm.server.network.policies import NO_POLICIES
-from klamm.server.network.request_counts import RequestCounts
+from klamm.server.network.request_counts import RequestCounts, is_service
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -80,6 +81,7 @@ class Broker:
         "streams_topics",
         "topics",
         "verification",
+        "version_limits",
     )
 
     node_id: int
@@ -116,6 +118,8 @@ class Broker:
     """The limit for a Fetch response, whatever the client accepts."""
     fetch_max_wait_ms: int
     """The limit for the wait of a consumer's fetch, whatever it asks for."""
+    version_limits: Mapping[int, int] | None
+    """See `BrokerConfig`, and `highest_version`."""
     is_lenient: bool
     """`klamm.lenient`: requests may succeed where Kafka makes a client retry or do without."""
     log_dirs: LogDirs
@@ -148,11 +152,18 @@ class Broker:
         self.policies = None
         self.fetch_max_wait_ms = 0x7FFFFFFF
         self.is_lenient = False
+        self.version_limits = None
         self.request_counts = RequestCounts()
 
     def setting_texts(self) -> Mapping[str, str]:
         """The unparsed settings that are in effect on this node."""
         return self.settings.texts(self.metadata.image)
+
+    def highest_version(self, api_key: int, client_id: str | None) -> int:
+        """That of an API for a client of a broker's listener; -1 if it gets none. Other nodes get all versions."""
+        if self.version_limits is None or is_service(client_id):
+            return APIS[api_key].high
+        return self.version_limits[api_key]
 
     def change_policies(self, **changes: Any) -> None:
         """Replace some of the policies. Without any, requests are not checked at all."""

@@ -84,6 +84,7 @@ def _add_broker_parts(broker: Broker, channels: Channels) -> None:
     ports = ReplicationPorts(channels, broker.controller, lambda: lifecycle.broker_epoch)
     broker.replicas = Replicas(config.node_id, broker.log_dirs, broker.settings, ports)
     lifecycle.applied_offset = lambda: broker.replicas.applied_offset(metadata.current_offset)
+    broker.version_limits = config.version_limits
     broker.is_lenient = config.bool("klamm.lenient")
     broker.topics = TopicCreation(config, metadata, broker.controller)
     broker.streams_topics = StreamsTopics(broker.controller, clock)

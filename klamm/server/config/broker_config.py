@@ -72,6 +72,12 @@ class BrokerConfig:
             if key.default is REQUIRED and key.name not in self._settings:
                 raise ConfigError(key.name, None, "a value, as there is no default")
         check_listeners(self.listeners, self.roles)
+        self.version_limits: Mapping[Integer, Integer] | None = None
+        """API key -> its highest version for clients, or -1; None without `klamm.api.versions`."""
+        if entries := self.strings("klamm.api.versions"):
+            from klamm.server.config.version_limits import version_limits
+
+            self.version_limits = version_limits(entries)
         self.warnings = (*warnings, *broker_rules.check(self), *ignored_forms(self))
         """Sentences to log once."""
 

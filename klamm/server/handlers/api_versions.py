@@ -5,6 +5,9 @@ client's software, which is checked as in Kafka, and adds features (KIP-511, KIP
 level 0. v5 has the cluster and node that the client expects; if this is another one, the client has to bootstrap again
 (KIP-1242). `dispatch.py` responds to unknown versions.
 
+`klamm.api.versions` lowers the versions for clients. Java uses the transactions of KIP-890 if it sees their feature,
+whatever the versions are, so it is left out with them.
+
 Every connection begins with this request, and its response seldom changes: it is cached in encoded form.
 """
 
@@ -12,6 +15,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
 from klamm.kproto import apis, errors
@@ -19,13 +23,13 @@ from klamm.kproto.apis import Api
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from klamm.kproto.request import RequestContext
-from klamm.metadata.features import KRAFT_VERSION, SUPPORTED
+from klamm.metadata.features import KRAFT_VERSION, SUPPORTED, TRANSACTION_VERSION
 from klamm.server.broker import Broker
 from klamm.server.network.api_table import served_apis
 
 _SOFTWARE: Final = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
 _PRODUCE_LOW: Final = 0  # librdkafka takes compression support from Produce's lowest version; Kafka advertises 0 for it
-
+_TRANSACTIONS_V2: Final = {apis.PRODUCE: 12, apis.END_TXN: 5, apis.TXN_OFFSET_COMMIT: 5}
 
 _Key = tuple[str, int, bytes, bool, int, int, int, tuple[tuple[str, int], ...], tuple[tuple[int, tuple[int, int]], ...]]
 _encoded: dict[_Key, bytes] = {}
@@ -40,6 +44,8 @@ def read_small(frame: memoryview, body_at: int, version: int) -> tuple[None, byt
 def handle_small(broker: Broker, context: RequestContext, small: tuple[None, bytes]) -> bytes:
     """The encoded response, which is kept for requests with the same bytes. Raises KafkaError, ProtocolError."""
     body = small[1]
+    if broker.version_limits is not None:
+        return handle(broker, context, ApiVersionsRequest.decode(body, context.api_version)).encode(context.api_version)
     metadata = broker.metadata
     image = metadata.image
     on_controller = context.listener_name in broker.config.listeners.controller_names
@@ -67,35 +73,37 @@ def handle(broker: Broker, context: RequestContext, request: ApiVersionsRequest)
         raise KafkaError(errors.REBOOTSTRAP_REQUIRED)
     on_controller = context.listener_name in broker.config.listeners.controller_names
     controller = None if on_controller else broker.controller.versions
+    highest = partial(broker.highest_version, client_id=context.client_id)
     response = ApiVersionsResponse(
         error_code=errors.NONE,
         api_keys=[
             ApiVersionsResponse.ApiVersion(api_key=api.key, min_version=low, max_version=high)
             for api in served_apis(apis.CONTROLLER if on_controller else apis.BROKER)
-            for low, high in (_versions(api, controller),)
-            if low <= high
+            for low, high in (_versions(api, api.high if on_controller else highest(api.key), controller),)
+            if max(low, api.low) <= high
         ],
     )
     if context.api_version >= 3:
-        _add_features(broker, context.api_version, response)
+        has_v2 = on_controller or all(highest(key) >= version for key, version in _TRANSACTIONS_V2.items())
+        _add_features(broker, context.api_version, response, None if has_v2 else TRANSACTION_VERSION)
     return response
 
 
-def _versions(api: Api, controller: Mapping[int, tuple[int, int]] | None) -> tuple[int, int]:
+def _versions(api: Api, high: int, controller: Mapping[int, tuple[int, int]] | None) -> tuple[int, int]:
     """The versions to advertise; the first is the larger one if there are none."""
     low = _PRODUCE_LOW if api.key == apis.PRODUCE else api.low
     if controller is None or not api.forwardable:
-        return low, api.high
+        return low, high
     its_low, its_high = controller.get(api.key, (0, -1))
-    return max(low, its_low), min(api.high, its_high)
+    return max(low, its_low), min(high, its_high)
 
 
-def _add_features(broker: Broker, version: int, response: ApiVersionsResponse) -> None:
+def _add_features(broker: Broker, version: int, response: ApiVersionsResponse, left_out: str | None) -> None:
     image = broker.metadata.image
     response.supported_features = [
         ApiVersionsResponse.SupportedFeatureKey(name=name, min_version=low, max_version=high)
         for name, (low, high) in SUPPORTED.items()
-        if version >= 4 or low > 0
+        if (version >= 4 or low > 0) and name != left_out
     ]
     response.finalized_features_epoch = image.offset
     levels = dict(image.features)
@@ -104,4 +112,5 @@ def _add_features(broker: Broker, version: int, response: ApiVersionsResponse) -
     response.finalized_features = [
         ApiVersionsResponse.FinalizedFeatureKey(name=name, max_version_level=level, min_version_level=level)
         for name, level in levels.items()
+        if name != left_out
     ]

@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from klamm.server.network.responses import Encoded
     from klamm.server.network.routes import HandlerResult, SmallRequest
 
-_API_VERSIONS: Final = apis.APIS[apis.API_VERSIONS]
 GREETING_BYTES_MAX: Final = 512
 
 
@@ -88,9 +87,9 @@ class Dispatcher:
         key, version, correlation_id = read_api(frame)
         header = connection.known_headers.get(key)
         if header is None or header.version != version or frame[8 : header.body_at] != header.data:
-            route = self._route(key, version)
-            if route is None:
-                return _unsupported_api_versions(frame, correlation_id)
+            route, high = self._route(key, frame)
+            if not route.api.low <= version <= high:
+                return _unsupported(route.api, version, high, frame, correlation_id)
             header = self._session(connection, route, frame)
         header.count.requests += 1
         route = header.route
@@ -163,17 +162,14 @@ class Dispatcher:
             header.allowed = decision
         return True
 
-    def _route(self, key: int, version: int) -> Route | None:
-        """None for a version of ApiVersions that is not served: its client can try again. Raises ProtocolError."""
+    def _route(self, key: int, frame: memoryview) -> tuple[Route, int]:
+        """The route of a request, and the highest version that its client may use. Raises ProtocolError."""
         route = find_route(key, self._kind)
         if route is None:
             raise ProtocolError(f"API key {key} is not served on this listener")
-        api = route.api
-        if api.low <= version <= api.high:
-            return route
-        if key == apis.API_VERSIONS:
-            return None
-        raise ProtocolError(f"{api.name} version {version} is not served ({api.low} to {api.high} are)")
+        if self._broker.version_limits is None or self._kind != apis.BROKER:
+            return route, route.api.high
+        return route, self._broker.highest_version(key, read_request_header(frame).client_id)
 
     def _session(self, connection: Connection, route: Route, frame: memoryview) -> KnownHeader:
         """Read a header, and keep it for the next request."""
@@ -255,14 +251,17 @@ def _encoded_later(reply: Reply[Message | None], route: Route, version: int, cor
     return later
 
 
-def _unsupported_api_versions(frame: memoryview, correlation_id: int) -> Encoded:
-    """KIP-511: version 0 with error 35 and the range of ApiVersions itself. Raises ProtocolError for a bad header."""
+def _unsupported(api: apis.Api, version: int, high: int, frame: memoryview, correlation_id: int) -> Encoded:
+    """The response to a version of ApiVersions that is not served: version 0 with error 35, so that its client can try
+    again. From version 3 on (KIP-511) brokers add the range of ApiVersions. Raises ProtocolError for other APIs.
+    """
+    if api.key != apis.API_VERSIONS:
+        served = f"{api.low} to {high} are" if api.low <= high else "none is"
+        reason = "" if high == api.high else ", by klamm.api.versions"
+        raise ProtocolError(f"{api.name} version {version} is not served ({served}{reason})")
     from klamm.kproto.messages.api_versions import ApiVersionsResponse
 
     read_request_header(frame)
-    own = _API_VERSIONS
-    response = ApiVersionsResponse(
-        error_code=errors.UNSUPPORTED_VERSION,
-        api_keys=[ApiVersionsResponse.ApiVersion(api_key=own.key, min_version=own.low, max_version=own.high)],
-    )
+    own = ApiVersionsResponse.ApiVersion(api_key=api.key, min_version=api.low, max_version=high)
+    response = ApiVersionsResponse(error_code=errors.UNSUPPORTED_VERSION, api_keys=[own] if high >= 3 else [])
     return encode_response(response, 0, correlation_id, 0)

@@ -47,3 +47,8 @@ def is_follower(client_id: str | None) -> bool:
 
 def is_node(client_id: str | None) -> bool:
     return client_id is not None and (client_id.startswith(_OTHER_WORK) or is_follower(client_id))
+
+
+def is_service(client_id: str | None) -> bool:
+    """Whether a node sends the request, also for a user of its HTTP services."""
+    return is_node(client_id) or client_id in ("klamm-rest", "klamm-console")

@@ -22,6 +22,7 @@ class Guard:
     def __init__(self, broker: Broker, settings: ListenerSettings) -> None:
         """Raises ConfigError."""
         self.settings, self._clock = settings, broker.clock
+        self._broker = broker
         self.tls = self.sasl = None
         self.mapping_rules = []
         if settings.protocol.endswith("SSL"):
@@ -44,7 +45,9 @@ class Guard:
         if self.sasl is not None:
             from klamm.server.security.sasl.server import SaslServer
 
-            return SaslServer(server, self.sasl, self._clock)
+            if server.listener_name in self._broker.config.listeners.controller_names:
+                return SaslServer(server, self.sasl, self._clock)
+            return SaslServer(server, self.sasl, self._clock, self._broker.highest_version)
         from klamm.server.security.tls.server import CertificateServer
 
         return CertificateServer(server, self.mapping_rules)

@@ -11,6 +11,7 @@ from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from klamm.kproto.request import RequestContext
+from klamm.server.broker import Broker
 from klamm.server.handlers import api_versions
 
 
@@ -21,7 +22,10 @@ def broker() -> Any:
     listeners = SimpleNamespace(controller_names=("CONTROLLER",))
     config = SimpleNamespace(listeners=listeners)
     controller = SimpleNamespace(versions=None)
-    return SimpleNamespace(metadata=metadata, config=config, controller=controller, cluster_id="here", node_id=2)
+    broker: Any = Broker()
+    broker.metadata, broker.config, broker.controller = metadata, config, controller
+    broker.cluster_id, broker.node_id = "here", 2
+    return broker
 
 
 def quick(broker: Any, version: int, software: str = "lib", listener: str = "PLAINTEXT") -> bytes:

@@ -44,7 +44,11 @@ class Served:
         route.handle = self._handle
         monkeypatch.setattr(dispatch, "find_route", lambda key, kind: route)
         broker: Any = SimpleNamespace(
-            runtime=Runtime(FakeClock()), policies=None, request_counts=RequestCounts(), is_lenient=False
+            runtime=Runtime(FakeClock()),
+            policies=None,
+            request_counts=RequestCounts(),
+            is_lenient=False,
+            version_limits=None,
         )
         self._dispatcher = Dispatcher(broker, "PLAINTEXT", apis.BROKER)
 
@@ -132,6 +136,7 @@ class TestRequestsForTheController:
             policies=None,
             request_counts=RequestCounts(),
             is_lenient=False,
+            version_limits=None,
         )
         row = CreateTopicsRequest.CreatableTopic
         topic = row(name="t", num_partitions=1, replication_factor=1, assignments=[], configs=[])
@@ -200,6 +205,7 @@ class TestOrderOfProduce:
             policies=None,
             request_counts=RequestCounts(),
             is_lenient=False,
+            version_limits=None,
         )
         self.dispatcher, self.connection = Dispatcher(broker, "PLAINTEXT", apis.BROKER), FakeConnection()
 

@@ -172,6 +172,8 @@ BROKER_ROWS: Final = table(
         "initial.broker.registration.timeout.ms": "Maximum time for the registration of a broker at its start.",
         "inter.broker.listener.name":
             "The listener for requests between brokers. The default is that of security.inter.broker.protocol.",
+        "klamm.api.versions":
+            "Limits the API versions for clients to those of a release, such as 2.8, or for one API, such as Fetch=11.",
         "klamm.fetch.max.wait.ms": "Upper limit for the time that a consumer's Fetch or ShareFetch waits for records.",
         "klamm.lenient": "Whether requests may succeed where Kafka makes a client wait, retry or do without.",
         "leader.imbalance.check.interval.seconds":

@@ -202,6 +202,7 @@ BROKER_KEYS: Final[tuple[ConfigKey, ...]] = (
     ConfigKey("kafka.metrics.polling.interval.secs", INT, 10, at_least(1), LOW),
     ConfigKey("kafka.metrics.reporters", LIST, (), None, LOW),
     # Kafka does not have these.
+    ConfigKey("klamm.api.versions", LIST, (), None, LOW, internal=True),
     ConfigKey("klamm.fetch.max.wait.ms", INT, 2147483647, at_least(1), LOW, internal=True),
     ConfigKey("klamm.lenient", BOOLEAN, False, None, LOW, internal=True),
     ConfigKey("leader.imbalance.check.interval.seconds", LONG, 300, at_least(1), HIGH),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -76,8 +76,15 @@ class _Client:
 class SaslServer:
     """A `Server` in front of the one that serves requests."""
 
-    def __init__(self, server: Server, settings: SaslSettings, clock: Clock) -> None:
-        self._server, self._settings, self._clock = server, settings, clock
+    def __init__(
+        self,
+        server: Server,
+        settings: SaslSettings,
+        clock: Clock,
+        highest: Callable[[int, str | None], int] = lambda key, client_id: APIS[key].high,
+    ) -> None:
+        """`highest(key, client_id)` returns the highest version of an API for a client."""
+        self._server, self._settings, self._clock, self._highest = server, settings, clock, highest
         self.listener_name = server.listener_name
         self._serve = server.serve
         self._clients: dict[int, _Client] = {}
@@ -118,13 +125,13 @@ class SaslServer:
     # -- the steps
 
     def _greet(self, connection: Connection, client: _Client, frame: memoryview) -> Encoded | Reply[Encoded]:
-        key, version, correlation_id, _, body_at = read_request_header(frame)
+        key, version, correlation_id, client_id, body_at = read_request_header(frame)
         if key == apis.API_VERSIONS and client.state is _State.VERSIONS:
-            if version <= APIS[key].high:
+            if version <= self._highest(key, client_id):
                 client.state = _State.HANDSHAKE
             return self._serve(connection, frame)
         api = APIS.get(key)
-        if key != apis.SASL_HANDSHAKE or api is None or not api.low <= version <= api.high:
+        if key != apis.SASL_HANDSHAKE or api is None or not api.low <= version <= self._highest(key, client_id):
             name = f"API {key}" if api is None else f"{api.name} version {version}"
             raise ProtocolError(f"{name} before the client is authenticated")
         wanted = SaslHandshakeRequest.decode(bytes(frame[body_at:]), version).mechanism
@@ -144,9 +151,9 @@ class SaslServer:
         assert client.exchange is not None
         data, version, correlation_id = frame, -1, 0
         if client.has_headers:
-            key, version, correlation_id, _, body_at = read_request_header(memoryview(frame))
+            key, version, correlation_id, client_id, body_at = read_request_header(memoryview(frame))
             api = APIS[apis.SASL_AUTHENTICATE]
-            if key != apis.SASL_AUTHENTICATE or not api.low <= version <= api.high:
+            if key != apis.SASL_AUTHENTICATE or not api.low <= version <= self._highest(key, client_id):
                 raise ProtocolError(f"API {key} version {version} instead of SaslAuthenticate")
             data = bytes(SaslAuthenticateRequest.decode(frame[body_at:], version).auth_bytes)
         try:
