@@ -26,7 +26,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Work
-from klamm.server.network.injected_fault import faults_of
+from klamm.server.network.injected_fault import AWAITING_RULES, faults_of
 
 _RULES_MAX: Final = 1000
 _REMOVED_MAX: Final = 1000
@@ -154,6 +154,7 @@ class Ledger:
         """Give the brokers the active rules. One that starts later gets those that are active then."""
         cluster.on_reset["faults"] = self._reset
         cluster.repeated["faults"] = _install, (self.active, os.getpid())
+        cluster.on_rules()
         are_copies = await cluster.on_running(_install, self.active, os.getpid())
         if any(are_copies) or not are_copies:
             self._counting = self._counting or [
@@ -249,6 +250,7 @@ def _install(inside: Inside, active: Sequence[Rule], owner_pid: int) -> Work[boo
         faults.decide = undecided.decide
         active = [installed.get(rule.id, rule) for rule in active]
     faults.replace(active)
+    faults.admit_clients(AWAITING_RULES)
     yield  # what was held goes on first
     return is_child
 

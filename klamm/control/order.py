@@ -68,6 +68,8 @@ class Controlled:
         """What a control that has been used must undo in a reset, before all else."""
         self.seed: Seed | None = None
         """What was declared for the start."""
+        self.on_rules: Callable[[], None] = lambda: None
+        """Called when the controls have fault rules, for which a broker that starts again must wait."""
         self.down: dict[int, asyncio.Future[None]] = {}
         """The nodes that a control has ended. Each future is resolved when its node serves again."""
         self._kept: dict[Callable[[], Any], Any] = {}

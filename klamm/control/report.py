@@ -99,7 +99,11 @@ class _Warnings(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         error = record.exc_info and record.exc_info[1]
-        text = record.getMessage() + (f": {error!r}" if error else "")
+        try:
+            text = record.getMessage() + (f": {error!r}" if error else "")
+        except Exception:
+            self.handleError(record)
+            return
         self._count += 1
         time_ms, thread = real_time.time_ns() // 1_000_000, threading.get_ident()
         self.rows.append({"id": (os.getpid(), self._count), "time": time_ms, "thread": thread, "text": text[:500]})

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import AsyncExitStack
+from functools import partial
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
@@ -30,19 +31,24 @@ _SEEDING_S: Final = 120.0
 async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_controls: bool) -> Controlled:
     """Without `has_controls`, nothing watches the nodes. Raises ValueError, KafkaError."""
     cluster = Controlled(nodes, SystemClock(asyncio.get_running_loop()))
+    cluster.on_rules = partial(_await_rules, nodes)
     if has_controls:
         await cluster.begin()
     if plan.spec.faults:
         from klamm.control.faults import adopt
 
         await adopt(cluster, plan.spec.faults)
-        for node in nodes:  # one that starts again gets the rules with their counts
-            node.plan = node.plan._replace(faults=())
     if plan.seed is not None:
         await _plant(cluster, plan.seed)
         for node in nodes:
             node.plan = node.plan._replace(holds_clients=False)
     return cluster
+
+
+def _await_rules(nodes: Sequence[NodeRunner]) -> None:
+    """A broker that starts again gets the rules with their counts, in place of those of its plan."""
+    for node in nodes:
+        node.plan = node.plan._replace(faults=(), awaits_rules="broker" in node.serving.roles)
 
 
 async def _plant(cluster: Controlled, seed: Seed) -> None:

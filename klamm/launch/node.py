@@ -112,6 +112,10 @@ class NodeInProcess:
                 from klamm.server.network.injected_fault import hold_clients
 
                 hold_clients(broker)
+            if plan.awaits_rules:
+                from klamm.server.network.injected_fault import AWAITING_RULES, hold_clients
+
+                hold_clients(broker, AWAITING_RULES)
             if self.before_clients is not None:
                 self.before_clients(broker)
             return [] if services is None else services.new(broker, network)

@@ -67,6 +67,8 @@ class NodePlan(NamedTuple):
     """Service -> `id@host:port` of that service on each broker."""
     console_remote: bool = False
     faults: Sequence[str] = ()
+    awaits_rules: bool = False
+    """Clients wait until the controls have given the broker its fault rules."""
     holds_clients: bool = False
     """Their requests wait until what is declared for the start exists."""
     has_scram_users: bool = False

@@ -9,10 +9,11 @@ from urllib.request import Request, urlopen
 
 import pytest
 
-from compat.harness.waiting import wait_until, wait_until_ready
-from klamm.kproto import errors
+from compat.harness.waiting import eventually, wait_until, wait_until_ready
+from klamm.kproto import apis, errors
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from klamm.kproto.messages.produce import ProduceResponse
+from klamm.launch.node import NodeInProcess
 from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
 from tests.proxy.test_item_errors import produce
@@ -174,6 +175,21 @@ def test_the_brokers_of_a_command_count_together(tmp_path):
             with WireClient(address) as client:
                 codes.append(client.ask(ListGroupsRequest(), 4, ListGroupsResponse).error_code)
     assert codes == [FAILED, 0]
+
+
+def test_no_request_comes_before_the_rules_of_a_restarted_node(monkeypatch):
+    with Cluster(faults=["api=ListGroups,do=error,error=14"]) as cluster, contextlib.ExitStack() as stack:
+        start, clients = NodeInProcess.start, []
+
+        async def start_with_a_client(node):
+            await start(node)
+            clients.append(stack.enter_context(WireClient(node.serving.address, client_id="early")))
+            clients[0].send(ListGroupsRequest(), 4)
+            await eventually(lambda: node.node.broker.request_counts.of(apis.LIST_GROUPS, 4, "early").requests)
+
+        monkeypatch.setattr(NodeInProcess, "start", start_with_a_client)
+        cluster.nodes[1].restart()
+        assert clients[0].receive(ListGroupsResponse, 4, 1).error_code == FAILED
 
 
 def test_rules_outlast_the_only_broker():

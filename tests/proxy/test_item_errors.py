@@ -30,6 +30,7 @@ from klamm.server.network.api_table import served_apis
 from klamm.server.network.routes import find_route
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
+from tests.control import members
 from tests.proxy.conftest import Running
 
 INJECTED, SERVED = errors.UNSUPPORTED_FOR_MESSAGE_FORMAT, errors.SECURITY_DISABLED
@@ -198,6 +199,17 @@ def test_an_incremental_fetch(cluster, connect):
     assert fetched(1) == {0: (INJECTED, False), 1: (0, True)}
     ask(client, produce(("a", 0)), 9)
     assert fetched(2) == {0: (0, True), 1: (0, True)}
+
+
+def test_a_consumer_reads_the_other_partition(cluster):
+    with members.member(cluster, topic="a") as consumer:
+        cluster.wait(group="g")
+        with cluster.fault("error", times=0, api="Fetch", partition=0, error="OFFSET_NOT_AVAILABLE") as fault:
+            cluster.wait(fault=fault)
+            members.produce(cluster, "a", b"0")
+            members.produce(cluster, "a", b"1", partition=1)
+            assert wait_until(lambda: consumer.values) == [b"1"]
+        wait_until(lambda: consumer.values == [b"1", b"0"])
 
 
 def test_a_share_fetch_acquires_nothing_of_a_failed_partition(cluster, connect):

@@ -32,6 +32,8 @@ if TYPE_CHECKING:
     from klamm.server.network.connection import Connection
     from klamm.server.network.responses import Encoded
 
+AWAITING_RULES: Final = "rules"
+"""The reason to hold clients in a node that has started again, until the controls have given it the rules."""
 _MISSES_MAX: Final = 20
 
 
@@ -56,9 +58,12 @@ def set_rules(broker: Broker, given: Sequence[Rule]) -> None:
     faults_of(broker).replace(given)
 
 
-def hold_clients(broker: Broker) -> Callable[[], None]:
-    """Hold all requests of clients, but not of nodes, until the result is called. Rules apply to them after that."""
-    return faults_of(broker).hold_clients()
+def hold_clients(broker: Broker, reason: str = "") -> Callable[[], None]:
+    """Hold all requests of clients, but not of nodes, until the result is called. Rules apply to them after that.
+
+    Calls with the same `reason` are one hold, and the requests wait for all holds.
+    """
+    return faults_of(broker).hold_clients(reason)
 
 
 class _State:
@@ -83,6 +88,7 @@ class BrokerFaults:
         self._rules = RuleSet((), broker.entropy, ImageNames(broker), Sessions(self._session))
         self._states: dict[Rule, _State] = {}
         self._admitted: Reply[None] | None = None
+        self._holds: set[str] = set()
         self._has_had_rules = False
 
     @property
@@ -98,16 +104,18 @@ class BrokerFaults:
         for held in [held for state in before.values() for held in state.held]:
             self.broker.runtime.steps.queue(partial(held.resolve, None))
 
-    def hold_clients(self) -> Callable[[], None]:
-        admitted = self._admitted = self._admitted or Reply()
+    def hold_clients(self, reason: str) -> Callable[[], None]:
+        self._admitted = self._admitted or Reply()
+        self._holds.add(reason)
         self._publish()
+        return partial(self.admit_clients, reason)
 
-        def release() -> None:
+    def admit_clients(self, reason: str) -> None:
+        self._holds.discard(reason)
+        if not self._holds and (admitted := self._admitted) is not None:
             self._admitted = None
             self._publish()
             admitted.resolve(None)
-
-        return release
 
     def _publish(self) -> None:
         """New policies, so that `may_match` is called again for the next request of each client and API."""
