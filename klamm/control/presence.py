@@ -49,6 +49,8 @@ class Presence:
         self._heard: dict[MemberKey, _Heard] = {}
         self._kept_max = _KEPT_MIN
         self._unaware: set[MemberKey] = set()
+        self._refused: dict[MemberKey, str | None] = {}
+        """With their client ids: expelled members that know it, and have not joined again."""
         self._pending: dict[Connection, Call] = {}
 
     def is_connected(self, member: MemberKey) -> bool | None:
@@ -75,7 +77,10 @@ class Presence:
             self._unaware.add(member)
 
     def unaware(self) -> list[MemberKey]:
-        """Expelled members that will learn of it with their next heartbeat. One that is overdue is left out."""
+        """Expelled members that have not given up their partitions yet. One that is overdue is left out.
+
+        They learn of it with their next heartbeat, and some fetch on until their application polls and they join again.
+        """
         now_ms = self._clock.monotonic_ms()
         self._unaware = {
             member
@@ -83,7 +88,12 @@ class Presence:
             if self.is_connected(member)
             and now_ms < self._heard[member].at_ms + self._heard[member].interval_ms + _LATE_MS
         }
-        return sorted(self._unaware)
+        self._refused = {
+            member: client_id
+            for member, client_id in self._refused.items()
+            if self.is_connected(member) and now_ms < self._heard[member].at_ms + _LATE_MS
+        }
+        return sorted({*self._unaware, *self._refused})
 
     def wants(self, context: RequestContext) -> bool:
         return context.api_key in OF_MEMBERS
@@ -106,8 +116,8 @@ class Presence:
         # A static member that leaves stays in its group until its session ends.
         has_left = getattr(request, "member_epoch", 0) < 0
         self._heard[member] = _Heard(call.connection, now_ms, interval_ms, has_left)
-        if getattr(response, "error_code", 0) or getattr(request, "member_epoch", None) == 0:
-            self._unaware.discard((request.group_id, request.member_id))
+        if self._unaware or self._refused:
+            self._note_return(call.context, request, getattr(response, "error_code", 0))
         if len(self._heard) + len(self._pending) > self._kept_max:
             self._pending = {each: call for each, call in self._pending.items() if each.is_open}
             recent_ms = now_ms - 100 * _USUAL_INTERVAL_MS
@@ -115,6 +125,17 @@ class Presence:
                 key: each for key, each in self._heard.items() if each.connection.is_open and each.at_ms > recent_ms
             }
             self._kept_max = max(2 * (len(self._heard) + len(self._pending)), _KEPT_MIN)
+
+    def _note_return(self, context: RequestContext, request: Any, error_code: int) -> None:
+        member = request.group_id, request.member_id
+        is_join = context.api_key == apis.JOIN_GROUP or getattr(request, "member_epoch", None) == 0
+        if member in self._unaware and (error_code or is_join):
+            self._unaware.remove(member)
+            if not is_join:
+                self._refused[member] = context.client_id
+        elif is_join:  # a classic member has a new id
+            same = [key for key, each in self._refused.items() if (key[0], each) == (member[0], context.client_id)]
+            self._refused.pop(member if member in same else next(iter(same), member), None)
 
 
 def _is_open(connection: Connection) -> bool:

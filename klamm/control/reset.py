@@ -124,7 +124,7 @@ def _dissolve(inside: Inside, group_id: str) -> Work[None]:
 def _check_aware(inside: Inside) -> Work[None]:
     yield
     for group_id, member_id in inside.kept(Presence).unaware():
-        raise NotYet(f"member {member_id} of group {group_id} has sent no heartbeat since it was expelled")
+        raise NotYet(f"member {member_id} of group {group_id} has not joined again since it was expelled")
 
 
 def _finish(inside: Inside) -> Work[None]:

@@ -1,9 +1,10 @@
 """Lets connected clients go on with a topic that a reset has deleted, once it is back.
 
 Consumers create their topic again at once, and would not notice further partitions for minutes: it gets as many as it
-had. librdkafka joins again while its topic is gone, and then waits five minutes: its group is rebalanced. A producer's
-first batch can fail for the former topic id while its second arrives, after which the first would be refused for ever:
-the new partition knows the sequence number that comes next.
+had, with the first response, as kafka-python and aiokafka can get stuck if they find it missing. librdkafka joins again
+while its topic is gone, and then waits five minutes: its group is rebalanced. A producer's first batch can fail for the
+former topic id while its second arrives, after which the first would be refused for ever: the new partition knows the
+sequence number that comes next.
 """
 
 from __future__ import annotations

@@ -65,10 +65,10 @@ class TopicCreation:
         or the current one after a moment. Without `waits` it is the one before the creation, as in Kafka.
 
         The first response after a deletion does not have the topic, as in Kafka: a client may be checking that the
-        deletion is complete, and must not see the new topic.
+        deletion is complete, and must not see the new topic. That is not so for a topic in `known_counts`.
         """
         before = self._metadata.image
-        deleted = [name for name in names if name in self._deleted]
+        deleted = [name for name in names if name in self._deleted and name not in self.known_counts]
         for name in deleted:
             del self._deleted[name]
         requested = [name for name in names if name not in self.creating]

@@ -144,6 +144,7 @@ def test_a_log_directory_is_left_out_on_all_nodes() -> None:
     three.run(story)
 
 
+@pytest.mark.posix("a path in memory would get a drive")
 def test_the_directory_of_the_metadata_log_is_left_out_on_all_nodes() -> None:
     three = Three(**{"metadata.log.dir": MORE_DATA})
 
@@ -175,6 +176,7 @@ def test_the_metadata_log_of_one_node_is_fetched_again() -> None:
     three.run(story)
 
 
+@pytest.mark.posix("a path in memory would get a drive")
 def test_new_metadata_on_all_nodes_sets_nothing_aside() -> None:
     three = Three()
 
@@ -193,6 +195,7 @@ def test_new_metadata_on_all_nodes_sets_nothing_aside() -> None:
 
 
 @pytest.mark.parametrize("is_clean", [True, False])
+@pytest.mark.posix("a path in memory would get a drive")
 def test_the_only_voter_that_once_was_not_keeps_its_partitions(is_clean: bool) -> None:
     three = Three(has_dynamic_voters=True)
 
