@@ -125,7 +125,7 @@ class World:
         kinds = tuple(kind for kind in sim_faults.KINDS if self._may_happen(kind))
         names = [client.name for client in self.clients]
         until_ms = cluster.loop.now_ms + self.chaos_ms
-        plan = sim_faults.plan(self.random, list(cluster.machines), names, kinds, until_ms)
+        plan = self._plan(names, kinds, until_ms)
         running = asyncio.ensure_future(self.faults.run(plan))
         if self._is_busy:
             self._tasks.append(asyncio.ensure_future(self.faults.hold_files(random.Random(self.seed), until_ms)))
@@ -138,6 +138,9 @@ class World:
         self.admin.is_ending = True
         await self._within(WRITABLE_MS, "I10: not everything is acknowledged", all_ended(producing, WRITABLE_MS))
         await self._judge()
+
+    def _plan(self, clients: list[str], kinds: tuple[str, ...], until_ms: float) -> list[sim_faults.Fault]:
+        return sim_faults.plan(self.random, list(self.cluster.machines), clients, kinds, until_ms)
 
     async def _heal(self) -> None:
         """No more faults."""

@@ -36,6 +36,8 @@ class Client:
     def __init__(self, cluster: SimCluster, history: History, name: str) -> None:
         self.cluster, self.history, self.name = cluster, history, name
         self.random = SeededEntropy(cluster.seed * 7919 + sum(name.encode()))
+        self.slowness = 1.0
+        """A factor for all its rests."""
         self.owner = Owner(cluster.loop, name)
         host = cluster.network.host(name)
         host.owner = self.owner
@@ -57,7 +59,7 @@ class Client:
         return await channel.send(request, version).future()
 
     async def rest(self, ms: float = RETRY_MS) -> None:
-        await asyncio.sleep(ms * (0.5 + self.random.random()) / 1000)
+        await asyncio.sleep(self.slowness * ms * (0.5 + self.random.random()) / 1000)
 
     def any_broker(self) -> Address:
         """One of all brokers, alive or not."""

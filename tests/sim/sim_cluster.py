@@ -91,6 +91,8 @@ class Machine:
         self.is_disk_failed = False
         """Whether MORE_DATA fails; it is repaired or replaced before the next start."""
         self.failure: str | None = None
+        self.on_change: Callable[[], None] = lambda: None
+        """Called when the node begins to serve, and when it has ended."""
 
     def configure(self, changes: Mapping[str, str]) -> None:
         """The settings of the next lives, as changes to those of the first."""
@@ -152,6 +154,7 @@ class Machine:
         else:
             self.is_serving = True
             cluster.note("serves", self.name)
+            self.on_change()
         self.failure = reason = await node.failed
         cluster.note("gives up", self.name, reason)
         if self.is_serving:
@@ -165,6 +168,7 @@ class Machine:
         self.owner.die()
         self.owner = self.node = None
         self.is_serving = self.is_stopping = False
+        self.on_change()
 
     def kill(self) -> None:
         """SIGKILL: what was written stays."""

@@ -29,6 +29,8 @@ class InSync:
         self.cluster = cluster
         self._committed: dict[Key, dict[int, bytes]] = {}
         """What leaders have committed: base offset to batch."""
+        self.ignored: set[str] = set()
+        """Topics whose replicas differ, as each deletes or compacts records in its own time."""
         self._ends: dict[Key, int] = {}
         self._isrs: dict[Key, frozenset[int]] = {}
 
@@ -56,7 +58,7 @@ class InSync:
         return checked
 
     def _on_commit(self, partition: Partition, before: int) -> None:
-        if self.cluster.machines[partition.leader_id].is_lost(partition.log):
+        if self.cluster.machines[partition.leader_id].is_lost(partition.log) or partition.topic in self.ignored:
             return
         key = partition.topic_id, partition.index
         rows = batches_of(partition.log, before, partition.log.high_watermark)

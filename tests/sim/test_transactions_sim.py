@@ -1,4 +1,4 @@
-"""A share of the simulations of transactions, groups and the Schema Registry: seeds, kept ones, and every planted bug.
+"""A share of the simulations of transactions, groups, controls and the Schema Registry: seeds and planted bugs.
 
 KLAMM_SIM_SEED=N takes other seeds. More: `python -m tests.sim.groups --seeds 1000 --from N`, .shares, .transactions.
 """
@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from tests.sampling import sampled
-from tests.sim import groups, registrations, shares, transactions
+from tests.sim import controls, groups, registrations, shares, transactions
 from tests.sim.sim_history import Violation
 from tests.sim.transactions_plants import PLANTS, planted
 
@@ -33,6 +33,10 @@ CAUGHT: dict[str, tuple[str, int, int]] = {
     "fence no producer": ("groups", 58, 40),
     "forget the updates of share partitions": ("shares", 0, 20),
     "acknowledge schemas before their commit": ("registrations", 4, 20),
+    "end the sessions of live members in an advance": ("controls", 0, 10),
+    "age records from after an advance": ("controls", 0, 20),
+    "forget the age in a restart": ("controls", 0, 100),
+    "compact only the leader": ("controls", 0, 40),
 }
 """Bug: the simulation and a seed that find it, and within how many it must be found when the nodes have changed."""
 WORLDS = {
@@ -41,6 +45,7 @@ WORLDS = {
     "shares": shares.ShareWorld,
     "registrations": registrations.RegistryWorld,
 }
+ALL_WORLDS = {**WORLDS, "controls": controls.ControlWorld}
 
 
 @pytest.fixture(autouse=True)
@@ -55,7 +60,7 @@ def failing(program: str, seeds: Iterable[int]) -> str:
     """The first failure; empty without any."""
     for seed in seeds:
         try:
-            transactions.run(seed, WORLDS[program])
+            transactions.run(seed, ALL_WORLDS[program])
         except Violation as error:
             return f"{error}: python -m tests.sim.{program} --seeds 1 --from {seed} --trace"
         gc.collect()
@@ -67,6 +72,13 @@ def failing(program: str, seeds: Iterable[int]) -> str:
 @pytest.mark.slow
 def test_seeds(program: str, number: int) -> None:
     assert failing(program, [int(os.environ.get("KLAMM_SIM_SEED", "1000")) + number]) == ""
+
+
+@pytest.mark.parametrize("number", [0, 2, 3])
+@pytest.mark.slow
+def test_seeds_with_controls(number: int) -> None:
+    """Three nodes without faults, and one node without and with."""
+    assert failing("controls", [int(os.environ.get("KLAMM_SIM_SEED", "1000")) + number]) == ""
 
 
 @pytest.mark.parametrize(("program", "seed"), [(name, seed) for name in ("groups", "shares") for seed in KEPT[name]])

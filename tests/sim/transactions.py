@@ -39,6 +39,7 @@ class TransactionWorld(nodes.World):
     """One seed."""
 
     settled_ms = nodes.SETTLED_MS
+    producer_counts: tuple[int, ...] = (1, 2, 4)
 
     def __init__(self, seed: int, settings: Mapping[str, str] | None = None, *, is_traced: bool = False) -> None:
         super().__init__(seed, nodes.LAYOUTS["3"], {**SETTINGS, **(settings or {})}, is_traced=is_traced)
@@ -51,7 +52,7 @@ class TransactionWorld(nodes.World):
         draw = self.random
         self.admin = SimpleNamespace(is_ending=False)  # type: ignore[assignment]
         producing = []
-        for n in range(draw.choice((1, 2, 4))):
+        for n in range(draw.choice(self.producer_counts)):
             client = draw.choice(self.clients)
             producer = TransactionalProducer(
                 client, self.keys, f"x{n}", is_new=draw.random() < 0.5, timeout_ms=draw.choice((1500, 5000, 60000))

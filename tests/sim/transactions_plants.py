@@ -7,12 +7,15 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import Any
 from unittest import mock
 
+from klamm.control import ageing, compaction
+from klamm.control.presence import Presence
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 from klamm.coordinators.groups.consumer.consumer_group import ConsumerGroup
 from klamm.coordinators.groups.offsets.offset_table import OffsetTable
 from klamm.coordinators.shares.share_state import ShareState
 from klamm.coordinators.transactions import markers, transitions
 from klamm.coordinators.transactions.transaction_shard import TransactionShard
+from klamm.log.partition.partition_log import PartitionLog
 from klamm.log.producers.producer_state import ProducerState
 from klamm.log.segment.txn_index import TxnIndex
 from klamm.registry.schemas_log import SchemasLog
@@ -78,6 +81,14 @@ PLANTS: dict[str, Planting] = {
     "fence no producer": _a_new_producer_fences_nobody,
     "forget the updates of share partitions": _replaced(ShareState, "update", lambda *_: None),
     "acknowledge schemas before their commit": _replaced(SchemasLog, "high_watermark", 1 << 60),
+    "end the sessions of live members in an advance": _replaced(Presence, "is_alive", lambda *_: False),
+    "age records from after an advance": _replaced(
+        PartitionLog, "added_ms", lambda log, _: log.log_dir.ages.advances.sums_ms[-1]
+    ),
+    "forget the age in a restart": _replaced(ageing, "_resume", lambda *_: iter(())),
+    "compact only the leader": _replaced(
+        compaction, "_logs", lambda inside, topic: [led.log for led in inside.broker.replicas if led.topic == topic]
+    ),
 }
 
 

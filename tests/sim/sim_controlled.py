@@ -1,0 +1,84 @@
+"""Simulated machines as the nodes of controls."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from types import SimpleNamespace
+from typing import Any
+
+from klamm.control.inside import Inside
+from klamm.control.order import Controlled
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from tests.sim.sim_cluster import BROKER, CONTROLLER, Machine, SimCluster
+from tests.sim.sim_loop import SimClock
+
+
+class SimNode:
+    """A `klamm.control.order.Node`. `on_serving` is called after each start, whatever has caused it."""
+
+    def __init__(self, machine: Machine, on_serving: Callable[[SimNode], None]) -> None:
+        roles = [BROKER] * machine.is_broker + [CONTROLLER] * machine.is_controller
+        self.serving = SimpleNamespace(node_id=machine.node_id, roles=roles)
+        self._machine, self._on_serving = machine, on_serving
+        self._inside: Inside | None = None
+        self._pending: dict[asyncio.Future[Any], None] = {}
+        machine.on_change = self._changed
+
+    @property
+    def is_ready(self) -> bool:
+        return self._machine.is_serving and not self._machine.is_stopping
+
+    def _changed(self) -> None:
+        self._inside = None
+        for result in self._pending:
+            if not result.done():
+                result.set_result(self._not_running())
+        if self._machine.is_serving:
+            self._on_serving(self)
+
+    def _not_running(self) -> KafkaError:
+        return KafkaError(errors.BROKER_NOT_AVAILABLE, f"node {self.serving.node_id} is not running")
+
+    async def start(self) -> None:
+        """The faults start machines."""
+
+    async def stop(self) -> None:
+        await self._machine.stop()
+
+    async def kill(self) -> None:
+        self._machine.kill()
+
+    async def call(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
+        """The work belongs to the life of the node: it freezes and dies with it."""
+        owner, node = self._machine.owner, self._machine.node
+        if owner is None or node is None or not self.is_ready:
+            raise self._not_running()
+        inside = self._inside = self._inside or Inside(node.broker, {})
+        result: asyncio.Future[Any] = self._machine.cluster.loop.create_future()
+        self._pending[result] = None
+        owner.call(
+            lambda: inside.execute(function, arguments).then(lambda got: result.done() or result.set_result(got))
+        )
+        try:
+            value = await result
+        finally:
+            del self._pending[result]
+        if isinstance(value, Exception):
+            raise value
+        return value
+
+
+def take_control(cluster: SimCluster) -> Controlled:
+    """Before the machines start. They get the same time, as nodes under control share a computer."""
+    harness = cluster.loop.harness
+
+    def started(node: SimNode) -> None:
+        harness.spawn(controlled.start_node(node))
+
+    for machine in cluster.machines.values():
+        machine.clock = SimClock(cluster.loop)
+    nodes = [SimNode(machine, started) for machine in cluster.machines.values()]
+    controlled = Controlled(nodes, SimClock(cluster.loop))
+    return controlled
