@@ -197,7 +197,7 @@ class Order:
 
         async def attempt() -> None:
             offsets = await asyncio.gather(*(self.on(node, _metadata_offset) for node in self.running))
-            await self.on_brokers(_applied, max(offsets))
+            await self.on_brokers(_applied, max(offsets, default=0))
 
         await self.until(attempt)
 

@@ -193,7 +193,10 @@ class FormerMembers:
 
     @contextlib.asynccontextmanager
     async def expelled(self, order: Order) -> AsyncIterator[None]:
-        """Remove all members. Fetches are held until the end: a member would read on from its former position."""
+        """Remove all members. Fetches are refused until the end: a member would read on from its former position.
+
+        A fetch that is held would delay the request for the coordinator that follows it on its connection.
+        """
         if self._unaware:
             await _await_coordinators(order, GROUP_METADATA_TOPIC)
         await order.until(lambda: order.on_brokers(_expel_all, {group_id for group_id, _ in self._unaware}))
@@ -201,7 +204,9 @@ class FormerMembers:
             yield
             return
         await order.on_brokers(keep_counts, self._topics)
-        rule = await faults.fault(order, do="hold", api=["Fetch", "ShareFetch"], times=1 << 40, optional=True)
+        rule = await faults.fault(
+            order, do="error", api="Fetch", error="NOT_LEADER_OR_FOLLOWER", times=1 << 40, optional=True
+        )
         try:
             await order.on_brokers(_observe, self, True)
             yield
