@@ -60,8 +60,17 @@ def java():
     classpath = kafka_jars.classpath(kafka_jars.KAFKA, compiled("Recipes", kafka_jars.KAFKA, HERE))
     command = [kafka_jars.program("java"), "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classpath, "Recipes"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
-        yield process
-        process.kill()
+        try:
+            run(process, "poison_record", has_bug=False)  # loads the classes
+            yield process
+        finally:
+            process.kill()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _imported():
+    """The first cluster of a process takes longer."""
+    Cluster(topics=["orders"]).start().stop()
 
 
 @pytest.fixture(params=CLIENTS)
