@@ -63,7 +63,11 @@ def function_of(name: str) -> Callable[..., Awaitable[Any]]:
 
 
 def describe(name: str) -> dict[str, Any]:
-    names = [each.name for each in parameters_of(function_of(name))]
+    names = [each.name for each in parameters_of(function_of(name)) if each.kind is not each.VAR_KEYWORD]
+    if name == "fault":
+        from klamm.faults.rules import KEYS
+
+        names += sorted(KEYS - {*names})
     return {"summary": CONTROLS[name].summary, "arguments": [*names, "timeout"]}
 
 

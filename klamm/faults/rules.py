@@ -30,7 +30,7 @@ _ACTIONS: Final = (ERROR, *_LOSSES, DELAY, HOLD, COUNT, DROP, CLOSE, CUT, GARBLE
 _REQUIRED: Final = {DELAY: "ms", ERROR: "error", CUT: "bytes", GARBLE: "bytes", THROTTLE: "bytes_per_s"}
 _SIDES: Final = {REQUEST: REQUEST, RESPONSE: RESPONSE, "answer": RESPONSE}
 """`answer` is the older name of `response`."""
-_KEYS: Final = {
+KEYS: Final = {
     "name", "api", "version", "client_id", "topic", "partition", "group", "connection", "nth", "times", "probability",
     "do", "side", "ms", "error", "forward", "bytes", "bytes_per_s", "node", "transactional_id", "seed", "optional",
 }  # fmt: skip
@@ -74,8 +74,8 @@ class Rule:
     """
 
     def __init__(self, settings: Mapping[str, Any]) -> None:
-        if unknown := sorted(settings.keys() - _KEYS):
-            raise RuleError(f"unknown key {', '.join(unknown)}; the keys of a rule are {', '.join(sorted(_KEYS))}")
+        if unknown := sorted(settings.keys() - KEYS):
+            raise RuleError(f"unknown key {', '.join(unknown)}; the keys of a rule are {', '.join(sorted(KEYS))}")
         do = _choice(settings, "do", _ACTIONS)
         required = _REQUIRED.get(do)
         if required is not None and required not in settings:

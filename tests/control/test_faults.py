@@ -10,6 +10,7 @@ from urllib.request import Request, urlopen
 import pytest
 
 from compat.harness.waiting import eventually, wait_until, wait_until_ready
+from klamm.control.table import describe
 from klamm.kproto import apis, errors
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from klamm.kproto.messages.produce import ProduceResponse
@@ -190,6 +191,10 @@ def test_no_request_comes_before_the_rules_of_a_restarted_node(monkeypatch):
         monkeypatch.setattr(NodeInProcess, "start", start_with_a_client)
         cluster.nodes[1].restart()
         assert clients[0].receive(ListGroupsResponse, 4, 1).error_code == FAILED
+
+
+def test_the_keys_of_a_rule_are_listed():
+    assert {"do", "api", "times", "node", "timeout"} < set(describe("fault")["arguments"]) - {"keys"}
 
 
 def test_rules_outlast_the_only_broker():
