@@ -8,15 +8,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-_TICKS_PER_S = os.sysconf("SC_CLK_TCK")
-
 
 def cpu_s(pid: int) -> float:
     """User and system time of all threads of a process since its start; /proc counts in ticks of 10 ms."""
     # The command's name, in parentheses, may hold spaces.
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     user, system = int(fields[11]), int(fields[12])
-    return (user + system) / _TICKS_PER_S
+    return (user + system) / os.sysconf("SC_CLK_TCK")
 
 
 @dataclass(frozen=True)

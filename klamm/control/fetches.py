@@ -35,7 +35,9 @@ class Fetches:
         self._pending[call] = self._broker.kafka_clock.time_ms()
 
     def ended(self, call: Call, response: Message | None) -> None:
-        self._note(call, self._pending.pop(call))
+        began_ms, topics = self._pending.pop(call), getattr(response, "responses", ())
+        if not any(row.error_code for topic in topics for row in topic.partitions):
+            self._note(call, began_ms)
 
     def _note(self, call: Call, began_ms: int) -> None:
         request: Any = call.request

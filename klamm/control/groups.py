@@ -12,6 +12,7 @@ from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.inside import Inside
 from klamm.control.order import Order
 from klamm.control.presence import Presence
+from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.log.machine import Decision
@@ -116,8 +117,11 @@ def expel_members(inside: Inside, group_id: str, client_id: str = "*") -> Work[l
 
 def remove_members(inside: Inside, group_id: str, client_id: str = "*") -> list[dict[str, str]]:
     """The same in one step, so that no member joins between two removals."""
-    members = group_of(inside, group_id).members.items()
-    rows = [{"member_id": key, "client_id": each.client_id} for key, each in members]
+    group = group_of(inside, group_id)
+    if isinstance(group, ClassicGroup) and client_id == "*":
+        for member_id in list(group.rebalance.pending_join):  # ids that were given out, and are not used yet
+            inside.broker.groups.runtime.run(group_id, partial(_expel, group_id, member_id))
+    rows = [{"member_id": key, "client_id": each.client_id} for key, each in group.members.items()]
     rows = [row for row in rows if fnmatchcase(row["client_id"] or "", client_id)]
     for row in rows:
         inside.kept(Presence).expelling((group_id, row["member_id"]))

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Awaitable, Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
-from klamm.client import groups
+from klamm.client import groups, offsets
 from klamm.client.routing import NoSuchPartition, partitions_of
 from klamm.control.errors import BAD_ARGUMENT, ClusterError, ControlError, NotYet
 from klamm.control.fetches import fetched_since, watch_fetches
@@ -77,7 +77,7 @@ def _subscribed(inside: Inside, group_id: str) -> set[TopicPartition]:
 
 
 class _Stable(NamedTuple):
-    """`unplaced`: the client ids and partitions of members that have no committed offset there."""
+    """`unplaced`: the client ids and partitions of members that have no committed offset in the log."""
 
     shown: dict[str, Any]
     changed_ms: int
@@ -94,12 +94,8 @@ async def _wait_until_stable(order: Order, group_id: str, count: int | None) -> 
             if count == 0:
                 return {"group": group_id, "type": None, "state": "Dead", "epoch": 0, "members": []}
             raise NotYet(error.message) from None
-        if stable.unplaced:
-            # Members of other groups may have the same client id: then all of them must have fetched.
-            fetched = sum(await order.on_brokers(fetched_since, id(order), stable.changed_ms), Counter())
-            readers = sum(await order.on_brokers(_readers, stable.unplaced), Counter())
-            if missing := {key[1] for key in stable.unplaced if fetched[key] < max(readers[key], 1)}:
-                raise NotYet(f"group {group_id} is stable, but has not fetched {_names(missing)}", stable.shown)
+        if stable.unplaced and (missing := await _not_fetched(order, group_id, stable)):
+            raise NotYet(f"group {group_id} is stable, but has not fetched {_names(missing)}", stable.shown)
         return stable.shown
 
     await order.on_brokers(watch_fetches, id(order), True)
@@ -108,6 +104,23 @@ async def _wait_until_stable(order: Order, group_id: str, count: int | None) -> 
     finally:
         with contextlib.suppress(KafkaError, ClusterError):
             await order.on_brokers(watch_fetches, id(order), False)
+
+
+async def _not_fetched(order: Order, group_id: str, stable: _Stable) -> set[TopicPartition]:
+    if stable.shown["type"] == groups.SHARE:
+        return {key[1] for key in stable.unplaced}.difference(*await order.on_brokers(_shared, group_id))
+    # Members of other groups may have the same client id: then all of them must have fetched.
+    fetched = sum(await order.on_brokers(fetched_since, id(order), stable.changed_ms), Counter())
+    readers = sum(await order.on_brokers(_readers, stable.unplaced), Counter())
+    return {key[1] for key in stable.unplaced if fetched[key] < max(readers[key], 1)}
+
+
+def _shared(inside: Inside, group_id: str) -> Work[list[TopicPartition]]:
+    """The partitions of a share group whose first offset this broker has chosen."""
+    yield
+    known = inside.broker.shares.partitions if inside.broker.has_shares else []
+    loaded = [each.partition for each in known if each.key.group_id == group_id and each.is_loaded]
+    return [(partition.topic, partition.index) for partition in loaded]
 
 
 def _stable(inside: Inside, group_id: str, count: int | None) -> Work[_Stable]:
@@ -137,9 +150,9 @@ def _stable(inside: Inside, group_id: str, count: int | None) -> Work[_Stable]:
         what = "its partitions" if described.state != "Stable" else _names(free)
         raise NotYet(f"group {group_id} has not assigned {what}", shown)
     committed = yield from inside.run(groups.committed_offsets(group_id, described.type))
-    unplaced = {key for key in held if key[1] not in committed}
-    if unplaced and described.type == groups.SHARE:  # its first fetch sets the offset
-        raise NotYet(f"group {group_id} is stable, but has not fetched {_names({k[1] for k in unplaced})}", shown)
+    ranges = yield from inside.run(offsets.log_ranges(committed.keys() & {key[1] for key in held}))
+    placed = {one for one, (start, end) in ranges.items() if start <= committed[one].offset <= end}
+    unplaced = {key for key in held if key[1] not in placed}
     events = inside.broker.groups.events.after(0, group_id)
     return _Stable(shown, events[-1].time_ms if events else 0, unplaced)
 

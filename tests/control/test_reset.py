@@ -1,9 +1,11 @@
 """`reset` returns to the state after the start, with clients connected."""
 
 import json
+import threading
 import time
 from urllib.request import Request, urlopen
 
+import confluent_kafka
 import pytest
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import (
@@ -26,8 +28,9 @@ from confluent_kafka.admin import (
 from compat.harness.waiting import wait_until
 from klamm.client import quotas, topics
 from klamm.client.blocking import Client
-from klamm.kproto.errors import OUT_OF_ORDER_SEQUENCE_NUMBER, KafkaError
+from klamm.kproto.errors import MEMBER_ID_REQUIRED, OUT_OF_ORDER_SEQUENCE_NUMBER, KafkaError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.kproto.messages.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
@@ -94,6 +97,48 @@ def test_a_batch_does_not_overtake_one_that_was_sent_to_the_deleted_topic():
             client.run(topics.delete_topics(["t"]))
         cluster.create_topic("t")
         assert send(9) == 0  # as in Kafka
+
+
+def test_a_share_consumer_goes_on_after_an_expulsion_and_a_reset():
+    with Cluster(topics=["t:2"], config=FEW | {"share.coordinator.state.topic.num.partitions": 1}) as cluster:
+        consumer = confluent_kafka.ShareConsumer({**cluster.client_config, "group.id": "g", "log_level": 0})
+        consumer.subscribe(["t"])
+        values, is_closing = [], threading.Event()
+
+        def poll():
+            while not is_closing.is_set():
+                values.extend(record.value() for record in consumer.poll(0.02) if not record.error())
+            consumer.close()
+
+        thread = threading.Thread(target=poll)
+        thread.start()
+        try:
+            for number, control in enumerate(
+                (lambda: cluster.expel("g"), lambda: cluster.rebalance("g"), cluster.reset)
+            ):
+                cluster.wait(group="g", members=1)
+                control()
+                assert cluster.wait(group="g", members=1)["members"][0]["partitions"] == {"t": [0, 1]}
+                produce(cluster, "t", b"%d" % number)  # a share group begins at the end
+                cluster.wait(group="g", lag=0)
+        finally:
+            is_closing.set()
+            thread.join()
+        assert values == [b"0", b"1", b"2"]
+
+
+def test_a_member_id_that_was_never_used_does_not_keep_its_group():
+    with Cluster(topics=["t"], config=FEW) as cluster, WireClient(cluster.bootstrap_servers) as wire:
+        with member(cluster):
+            cluster.wait(group="g")
+            protocols = [JoinGroupRequest.JoinGroupRequestProtocol(name="range", metadata=b"")]
+            times = {"session_timeout_ms": 45_000, "rebalance_timeout_ms": 45_000}
+            request = JoinGroupRequest(
+                group_id="g", member_id="", protocol_type="consumer", protocols=protocols, **times
+            )
+            assert wire.ask(request, 5, JoinGroupResponse).error_code == MEMBER_ID_REQUIRED
+        cluster.reset()
+        assert cluster.wait(group="g", members=0, timeout=0)["state"] == "Dead"
 
 
 def test_groups_go_and_an_open_transaction_is_aborted():

@@ -13,6 +13,7 @@ from klamm.log.disk.disk import ReadOnlyDisk
 from klamm.testing import Cluster, ClusterError
 
 
+@pytest.mark.posix("it has no ps")
 def test_settings_come_neither_from_the_environment_nor_by_the_command_line(monkeypatch: pytest.MonkeyPatch) -> None:
     with Cluster() as other:
         other.create_topic("precious")

@@ -141,8 +141,9 @@ def test_no_file_is_written_without_a_data_dir(tmp_path: Path, monkeypatch: pyte
         assert os.listdir(tmp_path) == []
 
 
-@pytest.mark.parametrize("scope", ["klamm_cluster", "klamm_module_cluster", "klamm_session_cluster"])
+@pytest.mark.parametrize("scope", ["klamm_cluster", "klamm_module_cluster"])
 def test_the_fixtures(scope: str, request: pytest.FixtureRequest) -> None:
+    """test_plugin.py has that of the session, whose cluster would run during the other tests of this process."""
     cluster: Cluster = request.getfixturevalue(scope)
     cluster.create_topic("from-the-fixture")
     round_trip(cluster.bootstrap_servers, "from-the-fixture")

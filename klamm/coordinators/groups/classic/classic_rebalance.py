@@ -241,6 +241,8 @@ class ClassicRebalance:
 
     def expel(self, group: ClassicGroup, member_id: str, reason: str) -> Decision[None, Any]:
         """End the session of a member now."""
+        if member_id in group.rebalance.pending_join:
+            return self._expire_session(("session", group.group_id, member_id))
         changes, member = Changes(), group.members.get(member_id)
         if member is not None:
             self.events.add(group.group_id, "remove", reason, member_id=member_id, client_id=member.client_id)
