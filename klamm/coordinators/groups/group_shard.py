@@ -299,7 +299,7 @@ class GroupShard:
 
     def check_dissolved(self, group_id: str, epoch: int) -> GroupShard:
         """Returns this shard. Members of a dissolved group get UNKNOWN_MEMBER_ID: GROUP_ID_NOT_FOUND would end them."""
-        if epoch > 0 and group_id in self.dissolved and group_id not in self.groups:
+        if epoch > 0 and group_id in self.dissolved and (group_id not in self.groups or self.groups[group_id].is_empty):
             raise KafkaError(errors.UNKNOWN_MEMBER_ID)
         return self
 

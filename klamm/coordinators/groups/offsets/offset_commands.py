@@ -21,7 +21,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from klamm.kproto.messages.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
 from klamm.log.machine import Decision
-from klamm.runtime.clock import Clock
+from klamm.runtime.runtime import KafkaClock
 
 CommitDecision = Decision[OffsetCommitResponse, Entry]
 DeleteTopic = OffsetDeleteResponse.OffsetDeleteResponseTopic
@@ -34,7 +34,7 @@ class OffsetCommands:
     """The commands on offsets, for groups of every type. Only records change `groups` and `offsets`."""
 
     def __init__(
-        self, groups: Groups, offsets: OffsetTable, uncommitted: Uncommitted, settings: GroupSettings, clock: Clock
+        self, groups: Groups, offsets: OffsetTable, uncommitted: Uncommitted, settings: GroupSettings, clock: KafkaClock
     ) -> None:
         self._groups, self._offsets, self._uncommitted = groups, offsets, uncommitted
         self._settings, self._clock = settings, clock
@@ -185,7 +185,7 @@ class OffsetCommands:
         start_ms = group.expiry_start_ms(offset.commit_timestamp_ms)
         if start_ms is None:
             return False
-        now_ms = self._clock.time_ms()
         if offset.expire_timestamp_ms != -1:
-            return now_ms >= offset.expire_timestamp_ms
-        return now_ms - start_ms >= self._settings.offsets_retention_ms
+            retention_ms = offset.expire_timestamp_ms - offset.commit_timestamp_ms
+            return self._clock.age_ms(offset.commit_timestamp_ms) >= retention_ms
+        return self._clock.age_ms(start_ms) >= self._settings.offsets_retention_ms
