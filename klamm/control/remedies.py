@@ -42,6 +42,8 @@ if TYPE_CHECKING:
     from klamm.server.network.call import Call
 
 _RECORDS_PER_BATCH: Final = 1000
+_JOIN_MS: Final = 1000
+"""The wait for a member that knows that it is expelled. Some fetch on until their application polls, and they join."""
 _EXPELLED: Final = frozenset({errors.UNKNOWN_MEMBER_ID, errors.FENCED_MEMBER_EPOCH})
 
 
@@ -215,20 +217,23 @@ class FormerMembers:
             await order.on_brokers(_observe, self, False)
 
     async def await_aware(self, order: Order) -> int:
-        """Wait until members know that they are expelled, or are overdue. Returns the number of the former."""
+        """Wait until the members have joined again, or are overdue. Returns how many know that they were expelled."""
         clock, sizes = order.cluster.clock, Counter(group_id for group_id, _ in self._intervals_ms)
-        begun_ms = clock.monotonic_ms()
+        deadlines_ms = {member: clock.monotonic_ms() + ms + SILENCE_MS for member, ms in self._intervals_ms.items()}
 
-        async def check() -> None:
-            # The response to a commit may have made one join again, without its former id.
+        async def check() -> int:
+            # They come back with other ids.
             back = Counter(group_id for found in await order.on_brokers(sessions.members) for group_id, _ in found)
-            self._unaware = {member for member in self._unaware if back[member[0]] < sizes[member[0]]}
-            for group_id, member_id in sorted(self._unaware):
-                if clock.monotonic_ms() < begun_ms + self._intervals_ms[group_id, member_id] + SILENCE_MS:
-                    raise NotYet(f"member {member_id} of group {group_id} has sent no heartbeat since the restore")
+            missing = [member for member in deadlines_ms if back[member[0]] < sizes[member[0]]]
+            now_ms = clock.monotonic_ms()
+            for member in set(missing) - self._unaware:
+                deadlines_ms[member] = min(deadlines_ms[member], now_ms + _JOIN_MS)
+            for group_id, member_id in missing:
+                if now_ms < deadlines_ms[group_id, member_id]:
+                    raise NotYet(f"member {member_id} of group {group_id} has not joined again since the restore")
+            return len(deadlines_ms) - len(self._unaware.intersection(missing))
 
-        await order.until(check)
-        return len(self._intervals_ms) - len(self._unaware)
+        return await order.until(check)
 
     def wants(self, context: RequestContext) -> bool:
         return context.api_key in OF_MEMBERS

@@ -86,7 +86,7 @@ async def restore(order: Order, *, id: int) -> dict[str, Any]:
         _check_transactions(nodes)
         transactions = remedies.transactions_of(_brokers(nodes))
         for broker in _brokers(nodes):
-            hold_clients(broker)
+            hold_clients(broker, "restore")
         await asyncio.gather(*(order.cluster.end_node(node, is_clean=False) for node in nodes))
         return remedies.Known(_latest_image(nodes), transactions)
 
@@ -144,7 +144,7 @@ def _clients_held(nodes: Sequence[NodeInMemory]) -> Iterator[None]:
     with contextlib.ExitStack() as held:
 
         def hold(broker: Broker) -> None:
-            held.callback(hold_clients(broker))
+            held.callback(hold_clients(broker, "restore"))
 
         for node in nodes:
             node.before_clients = hold

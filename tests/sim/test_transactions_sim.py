@@ -34,8 +34,8 @@ CAUGHT: dict[str, tuple[str, int, int]] = {
     "forget the updates of share partitions": ("shares", 0, 20),
     "acknowledge schemas before their commit": ("registrations", 4, 20),
     "end the sessions of live members in an advance": ("controls", 0, 10),
-    "age records from after an advance": ("controls", 0, 20),
-    "forget the age in a restart": ("controls", 0, 100),
+    "age records from after an advance": ("controls", 1, 20),
+    "forget the age in a restart": ("controls", 7, 60),
     "compact only the leader": ("controls", 0, 40),
 }
 """Bug: the simulation and a seed that find it, and within how many it must be found when the nodes have changed."""

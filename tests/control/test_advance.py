@@ -1,0 +1,203 @@
+"""`advance` makes state older, and leaves members that are alive in their groups."""
+
+import time
+
+import pytest
+
+from compat.harness.waiting import wait_until
+from klamm.kproto.records import batches
+from klamm.testing import Cluster, ControlError
+from tests.control.members import member, produce
+from tests.control.timed import AFTER, DEADLINE, OFFSETS, SCENARIOS, Assigned, Classic, World, join, settings
+
+MINUTE_MS = 60_000
+CONFIG = settings(MINUTE_MS)
+NOTHING = {"expired_members": 0, "kept_members": 0, "aborted_transactions": 0, "deleted_records": 0}
+
+
+def world_of(cluster):
+    return World(cluster.bootstrap_servers, MINUTE_MS, lambda _, span_ms: cluster.advance(span_ms / 1000))
+
+
+@pytest.fixture(scope="module")
+def shared():
+    with Cluster(config=CONFIG) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def cluster():
+    with Cluster(config=CONFIG) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def world(cluster):
+    with world_of(cluster) as world:
+        yield world
+
+
+@pytest.mark.parametrize("name", SCENARIOS)
+def test_a_deadline_ends_as_on_kafka(shared, name):
+    run, outcome = SCENARIOS[name]
+    with world_of(shared) as world:
+        assert run(world) == outcome
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("options", [{"brokers": 3}, {"brokers": 3, "controllers": 1, "process": True}], ids=str)
+def test_the_same_with_several_brokers(options):
+    with Cluster(config=CONFIG, **options) as cluster:
+        for name, (run, outcome) in SCENARIOS.items():
+            with world_of(cluster) as world:
+                assert run(world) == outcome, name
+
+
+def test_the_result_counts_what_has_happened(cluster, world):
+    world.create_topic(retention_ms=world.ms(30))
+    world.produce("a", "b")
+    world.begin_transaction(world.init_producer(), "c")
+    for dead in join(world, "consumer", 5)[3:]:
+        dead.wire.close()
+    assert cluster.advance(0) == cluster.advance("9m") == NOTHING | {"kept_members": 5}
+    counts = {"expired_members": 2, "kept_members": 3, "aborted_transactions": 1, "deleted_records": 4}  # and a marker
+    assert cluster.advance("8d") == counts
+    assert cluster.advance("100000h") == NOTHING | {"kept_members": 3}
+
+
+def test_real_consumers_keep_their_partitions_and_read_on(cluster):
+    produce(cluster, "t", b"old")
+    with member(cluster, "old") as old, member(cluster, "new", protocol="consumer") as new:
+        for group in ("old", "new"):
+            cluster.wait(group=group, lag=0)
+        assert cluster.advance("8d") == NOTHING | {"kept_members": 2, "deleted_records": 1}
+        produce(cluster, "t", b"new")
+        wait_until(lambda: old.values == new.values == [b"old", b"new"])
+        assert (old.losses, new.losses, old.assignments) == (0, 0, 1)
+    (record,) = cluster.records("t")
+    assert record.timestamp <= time.time() * 1000
+
+
+def test_members_in_the_middle_of_a_rebalance_are_alive(cluster, world):
+    slow, dead = join(world, "classic", 2)
+    dead.wire.close()
+    new = Classic(world)
+    new.begin_join()
+    wait_until(lambda: world.members() == 3)
+    assert cluster.advance("8d") == NOTHING | {"expired_members": 1, "kept_members": 2}
+    slow.begin_join()
+    slow.end_join(), new.end_join()
+    assert cluster.advance("8d") == NOTHING | {"kept_members": 2}
+    assert slow.sync() == new.sync() == "NONE"
+
+
+def test_a_rebalance_ends_without_a_dead_member_whose_session_lasts(cluster, world):
+    dead = Classic(world, session=25, rebalance=5)
+    dead.begin_join(), dead.end_join(), dead.sync(), dead.wire.close()
+    new = Classic(world, session=25, rebalance=5, version=3)
+    new.begin_join()
+    wait_until(lambda: world.members() == 2)
+    assert cluster.advance("6m") == NOTHING | {"expired_members": 1, "kept_members": 1}
+    new.end_join()
+
+
+def test_a_static_member_that_has_left_expires_with_its_connection_open(cluster, world):
+    world.create_topic()
+    assert Assigned(world, "consumer", instance_id="one").beat(epoch=-2) == "NONE"
+    assert world.around(world.members) == [1, 0]
+
+
+def test_log_append_time_and_the_check_of_timestamps_stay_in_real_time(cluster, world):
+    world.create_topic(message_timestamp_before_max_ms=world.ms(), message_timestamp_after_max_ms=world.ms())
+    cluster.create_topic("stamped", config={"message.timestamp.type": "LogAppendTime"})
+    cluster.advance("8d")
+    assert [world.produce("a", age=age) for age in (0, AFTER, -AFTER)] == ["NONE", *["INVALID_TIMESTAMP"] * 2]
+    produce(cluster, "stamped", b"a")
+    assert cluster.records("stamped")[0].timestamp <= time.time() * 1000
+
+
+def test_after_a_move_a_member_gets_time_to_find_its_coordinator():
+    with Cluster(brokers=2, config=CONFIG) as cluster, world_of(cluster) as world:
+        produce(cluster, "t", b"a")
+        with member(cluster) as running:
+            cluster.wait(group="g", lag=0)
+            for _ in range(2):  # the first coordinator knows an old connection
+                cluster.move(group="g")
+                assert cluster.advance("1h") == NOTHING | {"kept_members": 1}
+            assert running.losses == 0
+        world.create_topic()
+        join(world, "consumer", 1)[0].wire.close()
+        cluster.move(group=world.name)
+        with pytest.raises(ControlError, match="has not found its new coordinator") as raised:
+            cluster.advance("8d", timeout=0.05)
+        assert raised.value.status == 408 and cluster.records("t")
+
+
+@pytest.mark.soak
+def test_after_a_move_a_dead_member_expires():
+    with Cluster(brokers=2, config=CONFIG) as cluster, world_of(cluster) as world:
+        world.create_topic()
+        join(world, "consumer", 1)[0].wire.close()
+        cluster.move(group=world.name)
+        assert cluster.advance("1h") == NOTHING | {"expired_members": 1}
+
+
+@pytest.mark.parametrize("end", ["stop", "kill"])
+def test_a_node_that_starts_again_has_the_same_age(cluster, world, end):
+    world.create_topic(retention_ms=world.ms(), segment_ms=world.ms(5))
+    world.produce("a")
+    world.commit()
+    world.init_producer()
+    world.at(6)
+    getattr(cluster.nodes[1], end)()
+    cluster.nodes[1].start()
+    world.reconnect()
+    world.produce("b")
+    assert world.around(lambda: (world.keys(), world.transaction() == "Empty")) == [("ab", True), ("b", False)]
+    assert world.around(world.has_offset, OFFSETS - 2, OFFSETS + 2) == [True, False]
+
+
+@pytest.mark.parametrize("end", ["stop", pytest.param("kill", marks=pytest.mark.soak)])
+def test_a_node_that_was_down_has_the_same_age(end):
+    with Cluster(brokers=3, config=CONFIG) as cluster, world_of(cluster) as alone, world_of(cluster) as copied:
+        for world, replicas in ((alone, 1), (copied, 3)):
+            world.create_topic(replicas, retention_ms=world.ms(), segment_ms=world.ms(5))
+            world.produce("a")
+        node = cluster.nodes[alone.leader()]
+        getattr(node, end)()
+        cluster.advance("6m")
+        node.start()
+        cluster.move(copied.name, to=node.node_id)
+        for world in (alone, copied):
+            world.reconnect()
+            world.produce("b")
+        assert cluster.advance("3m")["deleted_records"] == 0
+        assert cluster.advance("3m")["deleted_records"] == 2
+        assert alone.keys() == copied.keys() == "b"
+
+
+def test_a_reset_takes_the_age_back(cluster, world):
+    world.init_producer()
+    world.at(DEADLINE - 1)
+    cluster.reset()
+    world.create_topic(retention_ms=world.ms())
+    world.produce("a")
+    world.begin()
+    assert world.around(lambda: (world.keys(), world.transaction() == "Empty")) == [("a", True), ("", False)]
+
+
+def test_no_stored_time_is_in_the_future(tmp_path):
+    with Cluster(config=CONFIG, data_dir=tmp_path) as cluster, world_of(cluster) as world:
+        cluster.advance("800d")
+        world.create_topic(cleanup_policy="compact", delete_retention_ms=0)
+        world.produce("a", value=None)
+        world.commit()
+        world.begin_transaction(world.init_producer(), "b")
+        cluster.advance("11m")
+        cluster.compact(world.name)
+    found = [batch for path in tmp_path.rglob("*.log") for batch in batches(path.read_bytes())]
+    assert max(max(batch.base_timestamp, batch.max_timestamp) for batch in found) <= time.time() * 1000
+    with Cluster(config=CONFIG, data_dir=tmp_path) as cluster, world_of(cluster) as later:
+        later.name = world.name
+        assert later.around(later.has_offset, OFFSETS - 2, OFFSETS + 2) == [True, False]
+        assert (later.transaction(), later.producers()) == ("TRANSACTIONAL_ID_NOT_FOUND", 0)

@@ -1,0 +1,194 @@
+"""`restore` returns to a snapshot, while clients stay connected."""
+
+import json
+from urllib.request import Request, urlopen
+
+import pytest
+
+from klamm.client import topics
+from klamm.testing import Cluster, ControlError
+from tests.control.members import member, producer_of
+from tests.control.test_advance import CONFIG, world_of
+from tests.control.timed import Assigned, join
+
+BROKERS = [1, pytest.param(3, marks=pytest.mark.soak)]
+
+
+@pytest.fixture
+def cluster():
+    with Cluster(config=CONFIG) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def world(cluster):
+    with world_of(cluster) as world:
+        yield world
+
+
+def restore(cluster, world, snapshot):
+    result = cluster.restore(snapshot)
+    world.reconnect()
+    return result
+
+
+def values(cluster, topic="t"):
+    return [record.value for record in cluster.records(topic)]
+
+
+@pytest.mark.parametrize("brokers", BROKERS)
+def test_connected_clients_continue_from_the_snapshot(brokers):
+    with (
+        Cluster(brokers=brokers, topics=["t:1"], config=CONFIG) as cluster,
+        member(cluster, "old", **{"reconnect.backoff.ms": 10}) as old,
+    ):
+        producer = producer_of(cluster, **{"enable.idempotence": True, "reconnect.backoff.ms": 10})
+
+        def send(*sent):
+            for value in sent:
+                producer.produce("t", value)
+            assert producer.flush(30) == 0
+            cluster.wait(group="old", lag=0)
+
+        send(b"kept")
+        snapshot = cluster.snapshot()
+        for count in (4, 2):
+            send(*[b"lost"] * count)
+            old.values.clear()
+            assert cluster.restore(snapshot) == {"rejoined_members": 1}
+            send(b"a", b"b", b"c")
+            assert (old.values, values(cluster)) == ([b"a", b"b", b"c"], [b"kept", b"a", b"b", b"c"])
+
+
+def test_topics_groups_and_settings_return_to_each_snapshot(cluster, world):
+    empty = cluster.snapshot()
+    world.create_topic(retention_ms=world.ms())
+    world.produce("a")
+    world.commit()
+    full = cluster.snapshot()
+    assert (empty, full) == ({"id": 1}, {"id": 2})
+    cluster.reset()
+    cluster.create_topic("later")
+    for snapshot in (full, empty, full):
+        restore(cluster, world, snapshot)
+        names = {topic.name for topic in world.client.metadata([world.name, "later"]).topics if not topic.error_code}
+        assert (names, world.has_offset()) == (({world.name}, True) if snapshot is full else (set(), False))
+    assert world.keys() == "a"
+
+
+def test_the_age_is_that_of_the_snapshot(cluster, world):
+    world.create_topic(retention_ms=world.ms())
+    world.produce("a")
+    cluster.advance("6m")
+    snapshot = cluster.snapshot()
+    cluster.advance("8d")
+    restore(cluster, world, snapshot)
+    assert world.around(world.keys, 3, 5) == ["a", ""]
+
+
+@pytest.mark.parametrize("kind", ["classic", "consumer", "share", "streams"])
+@pytest.mark.parametrize("has_offsets", [False, True])
+def test_a_member_from_after_the_snapshot_can_join_again(cluster, world, kind, has_offsets):
+    world.create_topic()
+    if has_offsets and kind != "share":
+        world.commit()
+    snapshot = cluster.snapshot()
+    (former,) = join(world, kind, 1)
+    with pytest.raises(ControlError, match=f"member {former.id} .* has not joined again"):
+        cluster.restore(snapshot, timeout=0.1)
+    world.reconnect()
+    former.wire = world.connect(world.coordinator())
+    assert former.beat() == "UNKNOWN_MEMBER_ID"
+    assert world.keys() == ""  # fetches are not held any more
+
+
+def test_the_members_of_the_snapshot_are_gone(cluster, world):
+    world.create_topic()
+    world.commit()
+    Assigned(world, "consumer").wire.close()
+    assert restore(cluster, world, cluster.snapshot()) == {"rejoined_members": 0}
+    assert world.members() == 0
+
+
+def test_producers_keep_their_ids_and_epochs_and_may_send_any_sequence(cluster, world):
+    world.create_topic()
+    idempotent = {"producer_id": 1 << 40, "producer_epoch": 0}
+    world.produce("a", **idempotent, base_sequence=0)
+    snapshot, ids = cluster.snapshot(), []
+    for _ in range(2):
+        world.init_producer()
+        producer = world.init_producer()
+        restore(cluster, world, snapshot)
+        cluster.nodes[1].restart(), world.reconnect()
+        assert world.produce("b", **idempotent, base_sequence=7) == "NONE"
+        world.begin_transaction(producer, "c")
+        assert world.commit_transaction(producer) == "NONE"
+        with world_of(cluster) as other:
+            ids += [producer["producer_id"], other.init_producer()["producer_id"]]
+    assert len(set(ids)) == 3
+
+
+@pytest.mark.soak
+def test_leaders_are_those_of_the_snapshot_and_their_epochs_never_go_back():
+    with Cluster(brokers=3, config=CONFIG) as cluster, world_of(cluster) as world:
+
+        def partition():
+            return world.client.metadata([world.name]).topics[0].partitions[0]
+
+        world.create_topic()
+        world.produce("a")
+        leader, snapshot = world.leader(), cluster.snapshot()
+        for _ in range(7):
+            cluster.move(world.name)
+        epoch = partition().leader_epoch
+        world.client.run(topics.delete_topics([world.name]))
+        cluster.nodes[2].kill()
+        restore(cluster, world, snapshot)
+        assert (partition().leader_id, len(partition().isr_nodes), world.keys()) == (leader, 3, "a")
+        assert partition().leader_epoch > epoch
+
+
+def test_schemas_return():
+    with Cluster(registry=True) as cluster:
+
+        def call(path, body=None):
+            headers = {"Content-Type": "application/json"}
+            with urlopen(Request(cluster.registry_url + path, body and json.dumps(body).encode(), headers)) as response:
+                return json.load(response)
+
+        call("/subjects/a/versions", {"schema": '"string"'})
+        snapshot = cluster.snapshot()
+        call("/subjects/b/versions", {"schema": '"int"'})
+        cluster.restore(snapshot)
+        assert call("/subjects") == ["a"]
+        assert call("/subjects/c/versions", {"schema": '"long"'})["id"] > 1
+
+
+def refused(control, *arguments):
+    with pytest.raises(ControlError) as raised:
+        control(*arguments)
+    return raised.value.status, raised.value.message
+
+
+def test_an_open_transaction_and_an_unknown_id_are_refused(cluster, world):
+    assert refused(cluster.restore, 1) == (404, "there is no snapshot 1: none has been taken")
+    world.create_topic()
+    snapshot, producer = cluster.snapshot(), world.init_producer()
+    world.begin_transaction(producer, "a")
+    for status, message in (refused(cluster.snapshot), refused(cluster.restore, snapshot)):
+        assert status == 409 and f"the transaction of {world.name} is open" in message
+    assert refused(cluster.restore, 0)[0] == refused(cluster.restore, 2)[0] == 404
+    assert world.commit_transaction(producer) == "NONE"
+    assert cluster.snapshot() == {"id": 2}
+
+
+def test_data_on_disk_is_refused(tmp_path):
+    with Cluster(data_dir=tmp_path) as cluster:
+        for status, message in (refused(cluster.snapshot), refused(cluster.restore, 1)):
+            assert status == 409 and "node 1 has its data on disk" in message
+
+
+@pytest.mark.soak
+def test_nodes_in_other_processes_are_refused():
+    with Cluster(process=True) as cluster:
+        assert "node 1 runs in a process of its own" in refused(cluster.snapshot)[1]
