@@ -60,7 +60,10 @@ async def _delete_all(order: Order) -> None:
 async def _dissolve_groups(order: Order, done: set[str]) -> None:
     """Each group once: those whose members have joined again belong to the next test."""
     for node in order.brokers:
-        for group_id in await order.on(node, _group_ids):
+        has_members = await order.on(node, _groups)
+        # On all brokers: the coordinator can move before the next heartbeat.
+        await order.on_brokers(_note_dissolved, [group_id for group_id, has in has_members.items() if has])
+        for group_id in has_members:
             if group_id not in done:
                 await order.on(node, _dissolve, group_id)
                 done.add(group_id)
@@ -98,19 +101,25 @@ def _delete_topics(inside: Inside) -> Work[list[str]]:
     return names
 
 
-def _group_ids(inside: Inside) -> Work[list[str]]:
+def _note_dissolved(inside: Inside, group_ids: list[str]) -> Work[None]:
+    inside.broker.groups.dissolved.update(group_ids)
+    yield
+
+
+def _groups(inside: Inside) -> Work[dict[str, bool]]:
+    """Whether each has members."""
     yield
     runtime = inside.broker.groups.runtime
     if runtime.is_loading:
         raise KafkaError(errors.COORDINATOR_LOAD_IN_PROGRESS)
-    return [group_id for shard in runtime.shards for group_id in shard.groups]
+    return {group_id: not group.is_empty for shard in runtime.shards for group_id, group in shard.groups.items()}
 
 
 def _dissolve(inside: Inside, group_id: str) -> Work[None]:
     try:
         is_share = group_of(inside, group_id).type_name == groups.SHARE
         if remove_members(inside, group_id):
-            inside.broker.groups.runtime.shard(group_id).dissolved.add(group_id)
+            inside.broker.groups.dissolved.add(group_id)
         if is_share:  # the share coordinator has a part of it
             yield from inside.run(groups.delete_group(group_id))
         else:

@@ -14,6 +14,7 @@ from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from klamm import testing
+from klamm.control.errors import TIMED_OUT
 from klamm.control.errors import ClusterError as ClusterError
 from klamm.control.errors import ControlError as ControlError
 from klamm.kproto import errors
@@ -355,8 +356,8 @@ class Cluster(Controls):
             try:  # a client may have had it created after a reset
                 given = {"partitions": partitions, "replication_factor": replication_factor, "config": settings}
                 self.control("create_topic", topic=name, **given)
-            except ControlError:
-                raise error from None
+            except ControlError as refusal:
+                raise (refusal if refusal.status == TIMED_OUT else error) from None
         self._await_everywhere(is_applied, partitions)
 
     def topics(self) -> list[str]:

@@ -96,6 +96,7 @@ class GroupCoordinator:
         self._steps = Scope(runtime.steps)
         times = TimesByGroup(group_values)
         misplaced = MisplacedGroups(lambda: self.runtime)
+        self.dissolved: set[str] = set()
         self.events = events = GroupEvents(runtime.kafka_clock)
         self.runtime: CoordinatorRuntime[GroupShard] = CoordinatorRuntime(
             ShardSettings(
@@ -116,6 +117,7 @@ class GroupCoordinator:
                 index,
                 misplaced.moves,
                 events,
+                self.dissolved,
             ),
             runtime,
             partition_count,

@@ -84,6 +84,7 @@ class GroupShard:
         index: int = 0,
         moves: Callable[[], Iterable[Command]] = tuple,
         events: GroupEvents | None = None,
+        dissolved: set[str] | None = None,
     ) -> None:
         """`index`: that of the partition. `moves`: see `MisplacedGroups`. `events`: those of all shards."""
         clock = runtime.kafka_clock
@@ -92,8 +93,8 @@ class GroupShard:
         self._settings, self._clock = settings, clock
         self.uncommitted = Uncommitted(high_watermark)
         self.groups: Groups = {}
-        self.dissolved: set[str] = set()
-        """Groups that a control has deleted while they had members."""
+        self.dissolved = set() if dissolved is None else dissolved
+        """Groups that a control has deleted while they had members. The shards of a broker have the same set."""
         self.news = GroupNews(runtime.steps)
         self.offset_table = OffsetTable()
         self._rebalance = ClassicRebalance(self.groups, settings, clock, events)
