@@ -80,7 +80,7 @@ def _is_automatic(inside: Inside, name: str) -> Work[bool]:
     broker = inside.broker
     if name not in broker.metadata.image.topics.by_name or name in broker.topics.creating:
         raise NotYet(f"clients are creating the topic {name}")
-    return broker.metadata.image.topics.by_name[name].topic_id in broker.topics.automatic
+    return name in broker.topics.automatic
 
 
 def _replace(inside: Inside, new: NewTopic) -> Work[bool]:

@@ -53,8 +53,8 @@ class TopicCreation:
         """Names in requests to the controller that have no response yet."""
         self._deleted: dict[str, None] = {}
         """Names of deleted topics that have not been requested since, the latest last."""
-        self.automatic: set[bytes] = set()
-        """The ids of the topics that this broker has had created, until they are deleted."""
+        self.automatic: set[str] = set()
+        """The topics that this broker has had created, until they are deleted."""
         self.known_counts: dict[str, int] = {}
         """Name -> partitions, for topics that a reset has deleted under connected consumers."""
         self.auto_create = config.bool("auto.create.topics.enable")
@@ -79,6 +79,7 @@ class TopicCreation:
                 if number % TOPICS_PER_STEP == 0:
                     yield
             self.creating.update(requested)
+            self.automatic.update(requested)
             request = CreateTopicsRequest(topics=topics, timeout_ms=30000)
             self._controller.send(request).then(lambda result: self._created(requested, result))
         if deleted or not waits:
@@ -92,12 +93,12 @@ class TopicCreation:
         self.creating.difference_update(names)
         self._wait.set_available(not isinstance(result, Exception))
         if isinstance(result, Exception):
+            self.automatic.difference_update(name for name in names if name not in self._metadata.image.topics.by_name)
             log.warning("no response to the creation of %s: %s", _first_names(names), result)
             return
         assert isinstance(result, CreateTopicsResponse)
         refused: dict[str, int] = {}
         reasons: dict[int, str] = {}
-        self.automatic.update(bytes(topic.topic_id) for topic in result.topics if not topic.error_code)
         for topic in result.topics:
             if topic.error_code not in (errors.NONE, errors.TOPIC_ALREADY_EXISTS):
                 refused[topic.name] = topic.error_code
@@ -105,14 +106,15 @@ class TopicCreation:
         for code, reason in reasons.items():
             affected = [name for name, topic_code in refused.items() if topic_code == code]
             log.warning("cannot create topic %s: %s: %s", _first_names(affected), errors.name_of(code), reason)
+        self.automatic.difference_update(refused)
         self._wait.settle(refused.__contains__)
 
     def _publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
         if delta.topics is None:
             return
         exists = image.topics.by_name
-        self.automatic.difference_update(delta.topics.deleted_topics)
         for topic in delta.topics.deleted_topics.values():
+            self.automatic.discard(topic.name)
             if topic.name not in exists:
                 self._deleted.pop(topic.name, None)
                 self._deleted[topic.name] = None
