@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from klamm.server.network.call import Call
 
 _RECORDS_PER_BATCH: Final = 1000
+_BY_POSITION: Final = ("Fetch", "OffsetForLeaderEpoch")
 _JOIN_MS: Final = 1000
 """The wait for a member that knows that it is expelled. Some fetch on until their application polls, and they join."""
 _EXPELLED: Final = frozenset({errors.UNKNOWN_MEMBER_ID, errors.FENCED_MEMBER_EPOCH})
@@ -178,20 +179,27 @@ def _replace(name: str, transaction: Transaction, shard: TransactionShard) -> De
 class FormerMembers:
     """The members that are alive before a restore, and an `Observer` of their requests after it, in all brokers."""
 
-    def __init__(self, intervals_ms: Mapping[MemberKey, float], topics: Mapping[str, int]) -> None:
-        """`intervals_ms`: between the heartbeats of each. `topics`: what they read, with the numbers of partitions."""
-        self._intervals_ms, self._topics = intervals_ms, dict(topics)
+    def __init__(
+        self, intervals_ms: Mapping[MemberKey, float], topics: Mapping[str, int], groups: Collection[str]
+    ) -> None:
+        """`intervals_ms`: between the heartbeats of each. `topics`: what they read, with the numbers of partitions.
+
+        `groups`: all that may have members, also such as are not connected at the moment.
+        """
+        self._intervals_ms, self._topics, self._groups = intervals_ms, dict(topics), groups
         self._unaware = set(intervals_ms)
 
     @classmethod
     async def of(cls, order: Order) -> FormerMembers:
         intervals_ms: dict[MemberKey, float] = {}
         topics: dict[str, int] = {}
+        groups: set[str] = set()
         for node in order.running:
             if "broker" in node.serving.roles:
+                groups |= await order.on(node, _groups)
                 intervals_ms |= await order.on(node, _intervals_ms)
                 topics |= await order.on(node, read_topics)
-        return cls(intervals_ms, {name: count for name, count in topics.items() if name not in INTERNAL_TOPICS})
+        return cls(intervals_ms, {name: count for name, count in topics.items() if name not in INTERNAL_TOPICS}, groups)
 
     @contextlib.asynccontextmanager
     async def expelled(self, order: Order) -> AsyncIterator[None]:
@@ -201,13 +209,13 @@ class FormerMembers:
         """
         if self._unaware:
             await _await_coordinators(order, GROUP_METADATA_TOPIC)
-        await order.until(lambda: order.on_brokers(_expel_all, {group_id for group_id, _ in self._unaware}))
+        await order.until(lambda: order.on_brokers(_expel_all, self._groups))
         if not self._unaware:
             yield
             return
         await order.on_brokers(keep_counts, self._topics)
         rule = await faults.fault(
-            order, do="error", api="Fetch", error="NOT_LEADER_OR_FOLLOWER", times=1 << 40, optional=True
+            order, do="error", api=_BY_POSITION, error="NOT_LEADER_OR_FOLLOWER", times=1 << 40, optional=True
         )
         try:
             await order.on_brokers(_observe, self, True)
@@ -249,6 +257,11 @@ class FormerMembers:
                 self._unaware.discard((request.group_id, request.member_id))
 
 
+def _groups(inside: Inside) -> Work[set[str]]:
+    members = yield from sessions.members(inside)
+    return inside.broker.groups.dissolved | {group_id for group_id, _ in members}
+
+
 def _intervals_ms(inside: Inside) -> Work[dict[MemberKey, float]]:
     members = yield from sessions.members(inside)
     return {member: inside.kept(Presence).interval_ms(member) for member, is_alive in members.items() if is_alive}
@@ -263,9 +276,7 @@ def _expel_all(inside: Inside, former: Collection[str]) -> Work[None]:
     """Remove the members of the snapshot. Those of the `former` groups get UNKNOWN_MEMBER_ID, also without a group."""
     broker, runtime = inside.broker, inside.broker.groups.runtime
     yield from _check_loaded(inside)
-    for group_id in former:
-        if broker.replicas.leads(GROUP_METADATA_TOPIC, runtime.partition_for(group_id)):
-            runtime.shard(group_id).dissolved.add(group_id)
+    broker.groups.dissolved.update(former)
     for group_id in [key for shard in runtime.shards for key, group in shard.groups.items() if group.members]:
         remove_members(inside, group_id)
         yield from commit(inside, group_id, lambda _: Decision(None))

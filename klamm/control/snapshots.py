@@ -22,6 +22,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.log.disk.log_ages import LogAges
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.image.image import MetadataImage
+from klamm.runtime.network import kept_open
 from klamm.server.broker import Broker
 from klamm.server.network.injected_fault import hold_clients
 
@@ -81,22 +82,25 @@ async def restore(order: Order, *, id: int) -> dict[str, Any]:
         raise ControlError(NOT_FOUND, f"there is no snapshot {id}: {ids}")
     wanted, members = kept.taken[id - 1], await remedies.FormerMembers.of(order)
 
-    async def end_all() -> remedies.Known:
+    async def end_all(connections: contextlib.ExitStack) -> remedies.Known:
         """No client gets anything between the check and the end of the nodes."""
         _check_transactions(nodes)
         transactions = remedies.transactions_of(_brokers(nodes))
         for broker in _brokers(nodes):
             hold_clients(broker, "restore")
+            # Clients connect again when the nodes are back: kafka-python raises from poll if it is refused.
+            transports = (each.transport for _, each in broker.listeners.connections())
+            connections.enter_context(kept_open(filter(None, transports)))
         await asyncio.gather(*(order.cluster.end_node(node, is_clean=False) for node in nodes))
         return remedies.Known(_latest_image(nodes), transactions)
 
-    known = await order.until(end_all)
-    remedies.raise_epochs(kept.epochs, known.image, wanted.image)
-    remember_ages(order, wanted.ages)
-    for node in nodes:
-        node.disk = wanted.disks[node.serving.node_id].copy()
     async with contextlib.AsyncExitStack() as fetches:
-        with _clients_held(nodes):
+        with contextlib.ExitStack() as connections, _clients_held(nodes):
+            known = await order.until(partial(end_all, connections))
+            remedies.raise_epochs(kept.epochs, known.image, wanted.image)
+            remember_ages(order, wanted.ages)
+            for node in nodes:
+                node.disk = wanted.disks[node.serving.node_id].copy()
             order.waits_for("the nodes are starting")
             await _start_all(order.cluster, nodes)
             await remedies.continue_metadata(order, known, wanted.image, kept.epochs)

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection
+import contextlib
+import os
+import socket
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Protocol
 
 from klamm.system.shared_process import keep_from_forks
@@ -100,6 +103,17 @@ class TcpNetwork:
             raise not_a_host(host) from None
         if not transport.is_closing():
             keep_from_forks(transport.get_extra_info("socket"))
+
+
+@contextlib.contextmanager
+def kept_open(transports: Iterable[asyncio.BaseTransport]) -> Iterator[None]:
+    """Their peers notice no close before the end of the block. Not on Windows, where their ports would stay in use."""
+    with contextlib.ExitStack() as copies:
+        for transport in transports if os.name == "posix" else ():
+            if (own := transport.get_extra_info("socket")) is not None:
+                with contextlib.suppress(OSError):  # it is closed, or no descriptor is free
+                    copies.enter_context(keep_from_forks(socket.fromfd(own.fileno(), own.family, own.type)))
+        yield
 
 
 class TlsClientNetwork(TcpNetwork):

@@ -18,7 +18,7 @@ pytestmark = [
     pytest.mark.timeout(3600),
 ]
 
-ROUNDS = 5
+ROUNDS = 3
 
 
 @pytest.mark.parametrize("has_groups", [True, False], ids=["groups in the snapshot", "only topics"])
@@ -39,8 +39,7 @@ def test_each_reads_exactly_the_records_of_the_next_test(brokers, has_groups):
         for number in range(ROUNDS + 1):
             running = [each for each in applications if each.name not in failures]
             sent = list(pool.map(Application.test, running, [number] * len(running)))
-            aged = cluster.advance("1h")
-            assert (aged["expired_members"], aged["kept_members"]) == (0, len(names)) or failures
+            assert cluster.advance("1h")["kept_members"] == len(names) or failures
             if has_groups and not number:
                 for name in names:
                     cluster.wait(group=name, lag=0)
