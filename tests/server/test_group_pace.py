@@ -191,6 +191,22 @@ def test_a_held_heartbeat_gives_way_to_the_next_request_and_ends_with_its_coordi
     play(story)
 
 
+def test_members_that_lose_their_connections_slow_the_pace_for_a_while() -> None:
+    async def story(world: World) -> list[int]:
+        await consumer.ready(world)
+        epoch, intervals = (await world.ask(consumer.join())).member_epoch, []
+        for number, pause_ms in enumerate((0, 100, *[1000] * 6, 0)):
+            await world.rest(pause_ms)
+            response = await world.client.ask(("n1", BROKER_PORT), consumer.beat("a", epoch), own=number)
+            intervals.append(response.heartbeat_interval_ms)
+        for name, pause_ms in (("b", 21_000), ("c", 100_000)):
+            await world.rest(pause_ms)
+            intervals.append((await world.ask(consumer.join(name))).heartbeat_interval_ms)
+        return intervals
+
+    assert play(story) == [200, 200, 400, 800, 1600, 3200, 5000, 5000, 5000, 3200, 100]
+
+
 def test_a_heartbeat_before_its_time_is_not_held() -> None:
     async def story(world: World) -> float:
         await consumer.ready(world)

@@ -55,6 +55,8 @@ class EpochGroup(Group, Generic[M]):
         self.members: dict[str, M] = {}
         self.changes = 0
         """Counts all changes since the group was loaded. It is at rest while this stays the same."""
+        self.paced: set[str] = set()
+        """Members that have got a short heartbeat interval from this coordinator."""
         self._checked: tuple[TopicsImage, int] = EMPTY_TOPICS, 0
 
     @classmethod

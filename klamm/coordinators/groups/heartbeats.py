@@ -7,6 +7,9 @@ Clients set the limits. No response is held for as long as the interval: librdka
 request, and Java polls without a pause once it is over. Both count the interval from their last request, so a held
 heartbeat covers most of it. But Java begins to count again when the interval changes, and hears nothing until it is
 over. So Java's interval changes seldom.
+
+On a starved machine, librdkafka's heartbeats time out within so short an interval, and its new connections add to the
+load. `_Strain` then slows the pace.
 """
 
 from __future__ import annotations
@@ -34,12 +37,35 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 S = TypeVar("S")
 
-_MARGIN_MS: Final = 50
-"""A held response is sent this long before the interval is over."""
 _EARLY: Final = 0.8
 """A member that sends a heartbeat before this part of its interval is over wants the response now."""
 _JAVA_REST_PER_INTERVAL: Final = 10
 """Java's interval doubles as long as it stays within this fraction of the time at rest."""
+_STRAIN_STEP_MS: Final = 500
+"""Signs of strain within this time count once."""
+_STRAIN_MS: Final = 20_000
+_DOUBLINGS_MAX: Final = 6
+
+
+class _Strain:
+    """The shortest interval: it doubles with each sign of a starved machine, and halves after a time without any."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock, self._doublings, self._since_ms = clock, 0, -math.inf
+
+    @property
+    def interval_ms(self) -> int:
+        return QUICK_INTERVAL_MS << self._current()
+
+    def note(self) -> None:
+        now_ms = self._clock.monotonic_ms()
+        if now_ms - self._since_ms > _STRAIN_STEP_MS:
+            self._doublings, self._since_ms = min(self._current() + 1, _DOUBLINGS_MAX), now_ms
+
+    def _current(self) -> int:
+        return self._doublings and max(
+            self._doublings - int((self._clock.monotonic_ms() - self._since_ms) / _STRAIN_MS), 0
+        )
 
 
 class _Beat(NamedTuple):
@@ -64,6 +90,7 @@ class Heartbeats:
         steps: Scope,
     ) -> None:
         self._shards, self._times, self._clock, self._steps = shards, times, clock, steps
+        self._strain = _Strain(clock)
 
     def serve(
         self,
@@ -96,6 +123,8 @@ class Heartbeats:
     def _paced(self, poll: LongPoll, version: int, request: Any, execute: Callable[[bool], Any]) -> Work[Any]:
         group_id, now_ms = request.group_id, self._clock.monotonic_ms
         arrived_ms, last, poll.last_heartbeat = now_ms(), poll.last_heartbeat, None
+        if last is None and not poll.is_java:
+            self._note_connection(request)
         is_repeated = False
         while True:
             shard = self._shard(group_id)
@@ -108,7 +137,7 @@ class Heartbeats:
             if not is_at_rest or shard is None or arrived_ms - last.arrived_ms < _EARLY * last.interval_ms:
                 break
             if shard.news.version == seen:
-                yield from self._hold(poll, shard, group_id, arrived_ms + last.interval_ms - _MARGIN_MS - now_ms())
+                yield from self._hold(poll, shard, group_id, arrived_ms + last.interval_ms)
             if (shard.news.version, self._changes(request)) == (seen, changes):
                 break
             is_repeated = True
@@ -116,13 +145,18 @@ class Heartbeats:
         if poll.is_java:
             interval_ms = _java_interval_ms(now_ms() - since_ms)
         else:
-            interval_ms = QUICK_INTERVAL_MS + (round(now_ms() - arrived_ms) if is_at_rest else 0)
+            interval_ms = self._strain.interval_ms + (round(now_ms() - arrived_ms) if is_at_rest else 0)
         interval_ms = response.heartbeat_interval_ms = min(interval_ms, response.heartbeat_interval_ms)
+        if last is None and (group := self._group(group_id)) is not None:
+            group.paced.add(response.member_id)
+            if len(group.paced) > 2 * len(group.members):
+                group.paced.intersection_update(group.members)
         poll.last_heartbeat = _Beat(group_id, content, changes, arrived_ms, interval_ms, since_ms)
         return response
 
-    def _hold(self, poll: LongPoll, shard: GroupShard, group_id: str, wait_ms: float) -> Work[None]:
-        """Wait for a change, for another request of the connection, or for `wait_ms`."""
+    def _hold(self, poll: LongPoll, shard: GroupShard, group_id: str, limit_ms: float) -> Work[None]:
+        """Wait for a change, for another request of the connection, or until shortly before `limit_ms`."""
+        wait_ms = limit_ms - self._strain.interval_ms / 2 - self._clock.monotonic_ms()
         if wait_ms > 0 and not poll.is_followed:
             woken = shard.news.watch(group_id)
             poll.end = partial(woken.resolve, None)
@@ -130,6 +164,14 @@ class Heartbeats:
             yield woken
             timer.cancel()
             poll.end = None
+            if self._clock.monotonic_ms() > limit_ms and not poll.is_java:
+                self._strain.note()
+
+    def _note_connection(self, request: Any) -> None:
+        """A member that goes on with a new connection has probably given up a heartbeat on its last one."""
+        group = self._group(request.group_id)
+        if request.member_epoch > 0 and group is not None and request.member_id in group.paced:
+            self._strain.note()
 
     def _shard(self, group_id: str) -> GroupShard | None:
         try:
@@ -137,11 +179,15 @@ class Heartbeats:
         except KafkaError:
             return None
 
+    def _group(self, group_id: str) -> EpochGroup[Any] | None:
+        shard = self._shard(group_id)
+        group = None if shard is None else shard.groups.get(group_id)
+        return group if isinstance(group, EpochGroup) else None
+
     def _changes(self, request: Any) -> int | None:
         """How often the group has changed. None: the member is gone or must give up work, or an assignment is due."""
-        shard = self._shard(request.group_id)
-        group = None if shard is None else shard.groups.get(request.group_id)
-        if not isinstance(group, EpochGroup) or (member := group.members.get(request.member_id)) is None:
+        group = self._group(request.group_id)
+        if group is None or (member := group.members.get(request.member_id)) is None:
             return None
         return None if getattr(member, "must_revoke", False) or group.epoch > group.target_epoch else group.changes
 
