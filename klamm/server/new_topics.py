@@ -55,6 +55,7 @@ def served(broker: Broker, counts: Mapping[str, int]) -> Work[None]:
     if isinstance(asking, Reply):
         asking.then(lambda _: over.resolve(None))
         yield over
+    over.resolve(None)
     timer.cancel()
 
 

@@ -92,7 +92,9 @@ class Background:
             self._call(asyncio.wait_for(self._runner.start_node(self._node(node_id)), TIMEOUT_S))
         except Exception as error:
             self.kill_node(node_id)
-            raise _not_started(f"node {node_id}", error) from error
+            voters = [node for node in self._runner.nodes if "controller" in node.plan.roles]
+            running = sum(node.is_ready or node.serving.node_id == node_id for node in voters)
+            raise _not_started(f"node {node_id}", error, has_quorum=2 * running > len(voters)) from error
 
     def stop_node(self, node_id: int) -> None:
         try:
@@ -211,8 +213,11 @@ def _completed(spec: ClusterSpec, *, as_processes: bool) -> ClusterSpec:
     return spec
 
 
-def _not_started(what: str, error: BaseException) -> ClusterError:
+def _not_started(what: str, error: BaseException, *, has_quorum: bool = False) -> ClusterError:
     if isinstance(error, TimeoutError):
-        return ClusterError(f"{what} did not start within {TIMEOUT_S:.0f} s: most of the controllers must be running")
+        reason = "most of the controllers must be running"
+        if has_quorum:
+            reason = "a killed broker can only register again when broker.session.timeout.ms is over"
+        return ClusterError(f"{what} did not start within {TIMEOUT_S:.0f} s: {reason}")
     output = f"\n{error.output}" if isinstance(error, NodeEnded) else ""
     return ClusterError(f"{what} did not start: {error_text(error)}{output}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ctypes
 import json
 import threading
 from pathlib import Path
@@ -10,6 +11,7 @@ from urllib.request import Request, urlopen
 import pytest
 from kafka import KafkaConsumer, KafkaProducer
 
+from compat.harness.fitting import fit
 from compat.harness.waiting import wait_until
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -186,3 +188,32 @@ def test_each_broker_deletes_topics_over_http() -> None:
                 cluster_id = json.load(response)["data"][0]["cluster_id"]
             urlopen(Request(f"{node.urls['rest']}/v3/clusters/{cluster_id}/topics/t{node_id}", method="DELETE")).close()
         wait_until(lambda: cluster.topics() == [])
+
+
+@pytest.mark.posix
+def test_a_test_that_holds_the_gil_causes_no_election() -> None:
+    def epochs() -> tuple[int, list[int]]:
+        topic = {"topic_name": "__cluster_metadata", "partitions": [{"partition_index": 0}]}
+        with WireClient(cluster.nodes[1].bootstrap_servers) as client:
+            quorum = client.ask(fit(DescribeQuorumRequest, 2, topics=[topic]), 2, DescribeQuorumResponse)
+            metadata = client.ask(fit(MetadataRequest, 12, topics=[{"name": "t"}]), 12, MetadataResponse)
+        return quorum.topics[0].partitions[0].leader_epoch, [row.leader_epoch for row in metadata.topics[0].partitions]
+
+    with Cluster(brokers=3) as cluster:
+        cluster.create_topic("t", partitions=3)
+        before = epochs()
+        ctypes.PyDLL(None).usleep(1_200_000)  # longer than the sessions of brokers
+        cluster.create_topic("later")
+        assert epochs() == before
+
+
+def test_a_start_that_times_out_names_its_reason(monkeypatch: pytest.MonkeyPatch) -> None:
+    with Cluster(brokers=3, config={"broker.session.timeout.ms": 60_000}) as cluster, monkeypatch.context() as patch:
+        patch.setattr("klamm.testing.background.TIMEOUT_S", 0.3)
+        cluster.nodes[3].kill()
+        with pytest.raises(ClusterError, match=r"node 3 did not start .*broker.session.timeout.ms"):
+            cluster.nodes[3].start()
+        cluster.nodes[1].kill()
+        cluster.nodes[2].kill()
+        with pytest.raises(ClusterError, match="most of the controllers"):
+            cluster.nodes[3].start()
