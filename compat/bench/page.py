@@ -11,7 +11,7 @@ import sys
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from compat.bench import plot, report
+from compat.bench import plot, report, steps_page
 from compat.harness.kafka_jars import ROOT
 from klamm.kproto.release import KAFKA_VERSION
 
@@ -62,7 +62,7 @@ is the median of {rounds} rounds. On two cores, differences below 25 % mean noth
 | transactions | Ten producers send one record of 100 bytes to each partition. Both servers have \
 `add.partitions.to.txn.retry.backoff.ms=1`: with the default of 20 ms, Kafka's figure mostly measures that pause. |
 | groups | Members send their next request at once, so the time is the coordinator's. In consumer, share and streams \
-groups both servers wait 1 s between two assignments, which is most of the time for joins. |
+groups both servers are set to wait 1 s between two assignments, which is most of the time for joins. |
 | starts | Kafka's times include the start of a JVM. The data is in the page cache. |
 | three nodes | Combined nodes with three replicas, `min.insync.replicas=2`, sessions of 2 s and a fetch timeout of \
 1 s in the quorum. The rows for 100 to 10,000 partitions are one round, with one server at a time. |
@@ -136,6 +136,7 @@ def _lines(run: Mapping[str, Any]) -> Iterator[str]:
         f"{medians['services_http_anonymous_mb'] - medians['services_none_anonymous_mb']:.0f} MB of memory.\n"
     )
     yield _METHOD.format(rounds=run["rounds"])
+    yield from steps_page.lines(json.loads((DOCS / "benchmarks-steps.json").read_text(encoding="utf-8")))
 
 
 def files(run: Mapping[str, Any]) -> dict[str, str]:

@@ -40,6 +40,8 @@ OVERRIDES: Mapping[str, str] = {
     "group.share.max.size": "1000",
     # A transaction that begins at once waits for this pause in Kafka, whose default is 20 ms.
     "add.partitions.to.txn.retry.backoff.ms": "1",
+    # Kafka's default, which the test profile would drop.
+    **{f"group.{kind}.assignment.interval.ms": "1000" for kind in ("consumer", "share", "streams")},
 }
 
 

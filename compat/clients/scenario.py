@@ -11,9 +11,9 @@ import random
 import threading
 import time
 import uuid
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import Any, Protocol
 
 from compat.harness.waiting import wait_until
 
@@ -94,6 +94,13 @@ class Client(Protocol):
 
 
 PREFIX_VARIABLE = "KLAMM_COMPAT_PREFIX"
+DEFAULTS_VARIABLE = "KLAMM_COMPAT_DEFAULTS"
+"""If it is set, the adapters leave the intervals, timeouts and backoffs of their libraries as they are."""
+
+
+def tuned(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Settings that make a client faster than its defaults, or none."""
+    return {} if os.environ.get(DEFAULTS_VARIABLE) else dict(settings)
 
 
 def free_name(stem: str) -> str:

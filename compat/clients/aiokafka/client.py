@@ -14,7 +14,7 @@ from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 from aiokafka.coordinator.assignors.roundrobin import RoundRobinPartitionAssignor
 from aiokafka.errors import KafkaError
 
-from compat.clients.scenario import PARTITIONS, Fetched, Record
+from compat.clients.scenario import PARTITIONS, Fetched, Record, tuned
 
 T = TypeVar("T")
 
@@ -89,9 +89,7 @@ class _Consumer:
                 auto_offset_reset="earliest",
                 enable_auto_commit=False,
                 partition_assignment_strategy=[RoundRobinPartitionAssignor],
-                heartbeat_interval_ms=300,
-                session_timeout_ms=10_000,
-                fetch_max_wait_ms=100,
+                **tuned({"heartbeat_interval_ms": 300, "session_timeout_ms": 10_000, "fetch_max_wait_ms": 100}),
             )
             await consumer.start()
             return consumer

@@ -11,7 +11,7 @@ from confluent_kafka import KafkaError, TopicPartition
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
-from compat.clients.scenario import PARTITIONS, TIMEOUT_S, Fetched, Record
+from compat.clients.scenario import PARTITIONS, TIMEOUT_S, Fetched, Record, tuned
 
 ASSIGNORS = {"eager": "range", "cooperative": "cooperative-sticky"}
 GROUPS_LOADING = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_LOAD_IN_PROGRESS)
@@ -67,15 +67,14 @@ class _Consumer:
             "group.id": group or "no-group",
             "auto.offset.reset": "earliest",
             "enable.auto.commit": False,
-            "fetch.wait.max.ms": 100,
+            **tuned({"fetch.wait.max.ms": 100}),
         }
         if protocol == "consumer":
             settings["group.protocol"] = "consumer"
         else:
             settings |= {
                 "partition.assignment.strategy": ASSIGNORS[protocol],
-                "heartbeat.interval.ms": 300,
-                "session.timeout.ms": 10_000,
+                **tuned({"heartbeat.interval.ms": 300, "session.timeout.ms": 10_000}),
             }
         self._consumer = confluent_kafka.Consumer(_settings(bootstrap) | settings)
 

@@ -15,6 +15,9 @@ import (
 	"sync"
 )
 
+// IsTuned is false if the library is to keep its own intervals, timeouts and backoffs.
+var IsTuned = os.Getenv("KLAMM_COMPAT_DEFAULTS") == ""
+
 // Header is a record header; a null value is nil.
 type Header struct {
 	Name  string `json:"name"`

@@ -85,6 +85,14 @@ func runSubscribe(_ context.Context, args consumerTopic) (any, error) {
 	if c.args.Protocol == "consumer" {
 		options = append(options, kgo.ServerSideBalancer())
 	}
+	if drive.IsTuned {
+		options = append(
+			options,
+			kgo.HeartbeatInterval(300*time.Millisecond),
+			kgo.SessionTimeout(10*time.Second),
+			kgo.FetchMaxWait(100*time.Millisecond),
+		)
+	}
 	drop := func(_ context.Context, _ *kgo.Client, lost map[string][]int32) { c.change(lost[args.Topic], false) }
 	options = append(
 		options,
@@ -93,9 +101,6 @@ func runSubscribe(_ context.Context, args consumerTopic) (any, error) {
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.Balancers(balancer),
 		kgo.DisableAutoCommit(),
-		kgo.HeartbeatInterval(300*time.Millisecond),
-		kgo.SessionTimeout(10*time.Second),
-		kgo.FetchMaxWait(100*time.Millisecond),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, added map[string][]int32) {
 			c.change(added[args.Topic], true)
 		}),

@@ -27,12 +27,12 @@ var codecs = map[string]func() kgo.CompressionCodec{
 }
 
 func connect(bootstrap string, options ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(bootstrap),
-		kgo.ClientID("compat-franz-go"),
-		kgo.MetadataMinAge(100 * time.Millisecond),
-		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }),
-	}, options...)...)
+	common := []kgo.Opt{kgo.SeedBrokers(bootstrap), kgo.ClientID("compat-franz-go")}
+	if drive.IsTuned {
+		backoff := kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond })
+		common = append(common, kgo.MetadataMinAge(100*time.Millisecond), backoff)
+	}
+	return kgo.NewClient(append(common, options...)...)
 }
 
 // withAdmin runs something with an admin client that is closed behind it.

@@ -17,7 +17,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from compat.clients.java.jvm import Jvm, JvmGone
-from compat.clients.scenario import Fetched, Record
+from compat.clients.scenario import Fetched, Record, tuned
 from compat.harness import kafka_jars
 
 CALL_TIMEOUT_S = 90.0
@@ -208,14 +208,14 @@ class Client:
             "bootstrap.servers": bootstrap,
             "auto.offset.reset": "earliest",
             "enable.auto.commit": "false",
-            "partition.assignment.strategy": ASSIGNORS[protocol],
-            "heartbeat.interval.ms": "300",
-            "session.timeout.ms": "10000",
-            "fetch.max.wait.ms": "100",
             "reconnect.backoff.max.ms": "500",
+            **tuned({"fetch.max.wait.ms": "100"}),
         }
+        if protocol != "consumer":
+            chosen["partition.assignment.strategy"] = ASSIGNORS[protocol]
+            chosen |= tuned({"heartbeat.interval.ms": "300", "session.timeout.ms": "10000"})
         if not self.version.startswith("2."):
-            chosen["group.protocol"] = "classic"
+            chosen["group.protocol"] = "consumer" if protocol == "consumer" else "classic"
             # While no broker answers, "rebootstrap" empties the client's metadata. The consumer then joins its group
             # again, and reads again what it has not committed.
             chosen["metadata.recovery.strategy"] = "none"

@@ -46,7 +46,7 @@ def compiled(program: str, jar_set: str, sources: Path = SOURCES) -> Path:
 class Jvm:
     """A running program of `src/`; its standard error goes to `log_file`."""
 
-    def __init__(self, program: str, jar_set: str, directory: Path) -> None:
+    def __init__(self, program: str, jar_set: str, directory: Path, sources: Path = SOURCES) -> None:
         self.log_file = directory / f"{program}-{jar_set}.log"
         settings = directory / "log4j2.properties"
         settings.write_text(log4j_settings("SYSTEM_ERR", "warn"))
@@ -54,7 +54,7 @@ class Jvm:
             self._process = subprocess.Popen(
                 [kafka_jars.program("java"), *_OPTIONS, f"-Dlog4j2.configurationFile={settings}",
                  "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-                 "-cp", kafka_jars.classpath(jar_set, compiled(program, jar_set)), program],
+                 "-cp", kafka_jars.classpath(jar_set, compiled(program, jar_set, sources)), program],
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True, encoding="utf-8",
             )  # fmt: skip
         self._writing = threading.Lock()

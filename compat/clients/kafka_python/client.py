@@ -11,7 +11,7 @@ from kafka.coordinator.assignors.cooperative_sticky import CooperativeStickyAssi
 from kafka.coordinator.assignors.range import RangePartitionAssignor
 from kafka.errors import KafkaError
 
-from compat.clients.scenario import PARTITIONS, Fetched, Record
+from compat.clients.scenario import PARTITIONS, Fetched, Record, tuned
 
 ASSIGNORS = {"eager": [RangePartitionAssignor], "cooperative": [CooperativeStickyAssignor]}
 
@@ -59,10 +59,8 @@ class _Consumer:
             auto_offset_reset="earliest",
             enable_auto_commit=False,
             partition_assignment_strategy=ASSIGNORS[protocol],
-            heartbeat_interval_ms=300,
-            session_timeout_ms=10_000,
-            fetch_max_wait_ms=100,
             reconnect_backoff_max_ms=500,
+            **tuned({"heartbeat_interval_ms": 300, "session_timeout_ms": 10_000, "fetch_max_wait_ms": 100}),
         )
 
     def assign(self, topic: str) -> None:

@@ -4,7 +4,7 @@
 
 const { randomUUID } = require('node:crypto')
 const { setTimeout: sleep } = require('node:timers/promises')
-const { toText } = require('./drive')
+const { toText, tuned } = require('./drive')
 
 const HEARTBEAT_MS = 300
 const SETTLE_MS = 20_000
@@ -32,9 +32,7 @@ class Consumer {
     this.topic = topic
     this.client = this.kafka.consumer({
       groupId: this.group,
-      heartbeatInterval: HEARTBEAT_MS,
-      sessionTimeout: 10_000,
-      maxWaitTimeInMs: 100,
+      ...tuned({ heartbeatInterval: HEARTBEAT_MS, sessionTimeout: 10_000, maxWaitTimeInMs: 100 }),
       allowAutoTopicCreation: false,
     })
     const { GROUP_JOIN, REBALANCING } = this.client.events

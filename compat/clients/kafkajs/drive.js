@@ -31,4 +31,7 @@ function serve(operations) {
     .on('close', () => process.exit(0))
 }
 
-module.exports = { serve, toBytes, toText }
+/** Settings that make the client faster than its defaults, or none. */
+const tuned = (settings) => (process.env.KLAMM_COMPAT_DEFAULTS ? {} : settings)
+
+module.exports = { tuned, serve, toBytes, toText }

@@ -3,7 +3,7 @@
 
 const { Kafka, logLevel } = require('kafkajs')
 const { Consumer } = require('./consumer')
-const { serve } = require('./drive')
+const { serve, tuned } = require('./drive')
 const { Producer } = require('./producer')
 require('./codecs')
 
@@ -17,7 +17,7 @@ const connect = (bootstrap) =>
       ({ namespace, log: { message, ...more } }) =>
         process.stderr.write(`${namespace}: ${message} ${JSON.stringify(more)}\n`),
     // Retries outlast a restart of the broker.
-    retry: { initialRetryTime: 100, maxRetryTime: 500, retries: 200 },
+    ...tuned({ retry: { initialRetryTime: 100, maxRetryTime: 500, retries: 200 } }),
   })
 
 const producers = new Map()

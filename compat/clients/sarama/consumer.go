@@ -65,14 +65,16 @@ func (c *consumer) configure() (*sarama.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	config.Consumer.MaxWaitTime = 100 * time.Millisecond
-	config.Consumer.Retry.Backoff = 100 * time.Millisecond
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	config.Consumer.Offsets.AutoCommit.Enable = false
-	config.Consumer.Group.Heartbeat.Interval = 300 * time.Millisecond
-	config.Consumer.Group.Session.Timeout = 10 * time.Second
-	config.Consumer.Group.Rebalance.Retry.Max = 400
-	config.Consumer.Group.Rebalance.Retry.Backoff = 100 * time.Millisecond
+	if drive.IsTuned {
+		config.Consumer.MaxWaitTime = 100 * time.Millisecond
+		config.Consumer.Retry.Backoff = 100 * time.Millisecond
+		config.Consumer.Group.Heartbeat.Interval = 300 * time.Millisecond
+		config.Consumer.Group.Session.Timeout = 10 * time.Second
+		config.Consumer.Group.Rebalance.Retry.Max = 400
+		config.Consumer.Group.Rebalance.Retry.Backoff = 100 * time.Millisecond
+	}
 	strategy, known := strategies[c.args.Protocol]
 	if !known {
 		return nil, fmt.Errorf("no protocol is called %q", c.args.Protocol)

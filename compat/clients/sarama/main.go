@@ -32,8 +32,10 @@ func (a address) configure() (*sarama.Config, error) {
 	}
 	config.Version = version
 	config.ChannelBufferSize = 1024
-	config.Metadata.Retry.Max = 400
-	config.Metadata.Retry.Backoff = 100 * time.Millisecond
+	if drive.IsTuned {
+		config.Metadata.Retry.Max = 400
+		config.Metadata.Retry.Backoff = 100 * time.Millisecond
+	}
 	return config, nil
 }
 

@@ -1,0 +1,73 @@
+"""The section of docs/benchmarks.md about the steps of a test, from the results of `steps.py`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+LIMITED: Final = "klamm with a fetch limit"
+_NAMES: Final = {"confluent_kafka": "librdkafka", "java": "Java"}
+_METHOD: Final = """\
+One broker of each kind runs, both without an initial rebalance delay. The clients have the default intervals and
+timeouts of their libraries. Topics have two partitions, and each gets a record every 20 ms. A second member joins after
+1 s at rest. "Member leaves" lasts until the other member reads both partitions, and a consumer closes 0.2 s after the
+last record. Scenarios whose steps take less than 2 s run three times, and the best time counts. Differences below 0.1 s
+are noise.
+
+```
+python -m compat.bench.steps --json docs/benchmarks-steps.json   # needs Java 17, Maven, Go and Node
+```
+"""
+
+
+def _needs_limit(row: Mapping[str, Any]) -> bool:
+    """These clients wait for their last fetch, and send nothing that could end it."""
+    waits = row["client"] in ("kafkajs", "sarama") or row["group"] == "share"
+    return waits and row["step"] == "close"
+
+
+def can_be_shortened(row: Mapping[str, Any]) -> bool:
+    """Whether the client waits for a timer of the broker, or for a retry that the broker has caused."""
+    match row["step"]:
+        case "first produce":
+            return False
+        case "produce to a topic created again":
+            return row["client"] not in ("java", "franz_go")
+        case "first record":
+            return bool(row["group"] == "share")
+        case "close":
+            return _needs_limit(row) or row["client"] == "java"
+    return bool(row["group"] != "classic")
+
+
+def _klamm(row: Mapping[str, Any]) -> float:
+    return float(row[LIMITED if _needs_limit(row) else "klamm"])
+
+
+def _span(times: list[float]) -> str:
+    low, high = f"{min(times):.2f}", f"{max(times):.2f}"
+    return low if low == high else f"{low} to {high}"
+
+
+def lines(run: Mapping[str, Any]) -> Iterator[str]:
+    rows = [row for row in run["rows"] if "klamm" in row and "kafka" in row]
+    short = [row for row in rows if can_be_shortened(row)]
+    yield "## The steps of a test\n"
+    yield (
+        f"Seconds, from one run on {run['date']} on {run['cores']} cores at a load of {run['load']:.0f}. The "
+        f"{len(short)} steps that a broker can shorten take {sum(map(_klamm, short)):.1f} s together\nwith "
+        f"[the test profile](running.md#what-the-test-profile-relaxes), and {sum(row['kafka'] for row in short):.1f} s "
+        f"with Kafka. Those with * need `klamm.fetch.max.wait.ms=100`;\nwithout it the sum is "
+        f"{sum(row['klamm'] for row in short):.1f} s. [benchmarks-steps.json](benchmarks-steps.json) has each client.\n"
+    )
+    yield "| step | group | clients | klamm | Kafka | a broker can shorten it |\n| --- | --- | --- | --- | --- | --- |"
+    alike: dict[tuple[str, str, bool], list[Mapping[str, Any]]] = {}
+    for row in sorted(rows, key=lambda row: [each["step"] for each in rows].index(row["step"])):
+        step = row["step"] + (" *" if _needs_limit(row) else "")
+        alike.setdefault((step, row["group"], can_be_shortened(row)), []).append(row)
+    for (step, group, is_short), some in alike.items():
+        names = [_NAMES.get(row["client"], row["client"].replace("_", "-")) for row in some]
+        times = _span(list(map(_klamm, some))), _span([row["kafka"] for row in some])
+        cells = step, group, "all seven" if len(names) == 7 else ", ".join(names), *times, "yes" if is_short else "no"
+        yield f"| {' | '.join(cells)} |"
+    yield "\n" + _METHOD
