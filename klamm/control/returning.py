@@ -1,10 +1,11 @@
 """Lets connected clients go on with a topic that a reset has deleted, once it is back.
 
-Consumers create their topic again at once, and would not notice further partitions for minutes: it gets as many as it
-had, with the first response, as kafka-python and aiokafka can get stuck if they find it missing. librdkafka joins again
-while its topic is gone, and then waits five minutes: its group is rebalanced. A producer's first batch can fail for the
-former topic id while its second arrives, after which the first would be refused for ever: the new partition knows the
-sequence number that comes next.
+- Consumers create their topic again at once, and would not notice further partitions for minutes: it gets as many as it
+  had. It is in the first response, as kafka-python and aiokafka can get stuck if they find it missing.
+- librdkafka joins again while its topic is gone, and then waits five minutes: its group is rebalanced.
+- librdkafka ignores leaders with a lower epoch than it knows, also of a new topic: the epochs go on.
+- A producer's first batch can fail for the former topic id while its second arrives, after which the first would be
+  refused for ever: the new partition knows the sequence number that comes next.
 """
 
 from __future__ import annotations
@@ -17,13 +18,13 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from klamm.client import groups
 from klamm.control.presence import Presence
 from klamm.kproto.errors import KafkaError
+from klamm.log.machine import Decision
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
 if TYPE_CHECKING:
     from klamm.control.inside import Inside
     from klamm.control.order import Order
     from klamm.coordinators.groups.group_shard import GroupShard
-    from klamm.log.machine import Decision
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
@@ -42,6 +43,8 @@ async def prepare_return(order: Order, declared: Mapping[str, int]) -> None:
         for name, of_topic in of_broker.items():
             sequences.setdefault(name, {}).update(of_topic)
     await order.on_brokers(_keep_sequences, sequences)
+    for node in order.running:
+        await order.on(node, _keep_epochs)
 
 
 def read_topics(inside: Inside) -> Work[dict[str, int]]:
@@ -74,6 +77,46 @@ def _sequences(inside: Inside) -> Work[dict[str, Sequences]]:
 def _keep_sequences(inside: Inside, sequences: Mapping[str, Sequences]) -> Work[None]:
     inside.kept(_Returns).await_topics(sequences)
     yield
+
+
+def _keep_epochs(inside: Inside) -> Work[None]:
+    known = inside.broker.metadata.image.topics.by_name
+    for name in known.keys() - INTERNAL_TOPICS:
+        if epoch := max(partition.leader_epoch for partition in known[name].partitions.values()):
+            inside.kept(_Epochs).highest[name] = epoch
+        yield
+
+
+class _Epochs:
+    """Raises the leader epochs of a topic that comes back, if this node is the active controller then."""
+
+    def __init__(self, broker: Broker) -> None:
+        self._broker, self.highest = broker, dict[str, int]()
+        broker.metadata.add_publisher(self._publish)
+
+    def _publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        for topic_id in () if delta.topics is None else delta.topics.changed_topics.keys() & image.topics.by_id.keys():
+            if topic_id not in delta.image.topics.by_id and (name := image.topics.by_id[topic_id].name) in self.highest:
+                self._broker.runtime.steps.queue(partial(self._raise, topic_id, self.highest.pop(name)))
+
+    def _raise(self, topic_id: bytes, highest: int) -> None:
+        active = self._broker.metadata.active
+        if active is None:
+            return
+
+        def command() -> Decision[None, Any]:
+            topic = active.controller.state().topics.by_id.get(topic_id)
+            records = [
+                row._replace(leader_epoch=highest + 1, partition_epoch=row.partition_epoch + 1).to_record(
+                    topic_id, index
+                )
+                for index, row in ({} if topic is None else topic.partitions).items()
+                if row.leader_epoch <= highest
+            ]
+            return Decision(None, records, is_atomic=False)
+
+        with contextlib.suppress(KafkaError):
+            active.execute(command)
 
 
 class _Returns:

@@ -141,6 +141,26 @@ def test_a_member_id_that_was_never_used_does_not_keep_its_group():
         assert cluster.wait(group="g", members=0, timeout=0)["state"] == "Dead"
 
 
+def test_leader_epochs_go_on_for_a_producer_that_knows_them():
+    with (
+        Cluster(brokers=3, topics=["t:1"], config=FEW) as cluster,
+        WireClient(cluster.nodes[1].bootstrap_servers) as wire,
+    ):
+
+        def epoch():
+            request = MetadataRequest(topics=[MetadataRequest.MetadataRequestTopic(name="t")])
+            return wire.ask(request, 12, MetadataResponse).topics[0].partitions[0].leader_epoch
+
+        producer = producer_of(cluster)
+        for _ in range(2):
+            cluster.move("t")
+            producer.produce("t", b"a")
+            assert producer.flush(30) == 0
+            before = epoch()
+            cluster.reset()
+            wait_until(lambda: epoch() > before)  # noqa: B023
+
+
 def test_groups_go_and_an_open_transaction_is_aborted():
     with Cluster(config=FEW) as cluster:
         produce(cluster, "t", b"a")
