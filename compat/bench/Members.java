@@ -46,10 +46,12 @@ public final class Members {
         Map<String, Object> settings = Map.of("bootstrap.servers", fields[2], "group.id", fields[3]);
         AtomicBoolean isOpen = new AtomicBoolean(true);
         new Thread(() -> {
-            try (var consumer = new KafkaShareConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
+            StringDeserializer text = new StringDeserializer();
+            try (var consumer = new KafkaShareConsumer<>(settings, text, text)) {
                 consumer.subscribe(List.of(fields[4]));
                 while (isOpen.get()) {
-                    consumer.poll(Duration.ofMillis(20)).forEach(record -> output.println(fields[0] + " " + record.value()));
+                    consumer.poll(Duration.ofMillis(20))
+                        .forEach(record -> output.println(fields[0] + " " + record.value()));
                 }
             }
             output.println(fields[0] + " closed");

@@ -12,7 +12,7 @@ One broker of each kind runs, both without an initial rebalance delay. The clien
 timeouts of their libraries. Topics have two partitions, and each gets a record every 20 ms. A second member joins after
 1 s at rest. "Member leaves" lasts until the other member reads both partitions, and a consumer closes 0.2 s after the
 last record. Scenarios whose steps take less than 2 s run three times, and the best time counts. Differences below 0.1 s
-are noise.
+are noise. A new member in Java needs much CPU time, so its figures rise with the load of the machine.
 
 ```
 python -m compat.bench.steps --json docs/benchmarks-steps.json   # needs Java 17, Maven, Go and Node
