@@ -23,7 +23,7 @@ python -m compat.bench.steps --json docs/benchmarks-steps.json   # needs Java 17
 def _needs_limit(row: Mapping[str, Any]) -> bool:
     """These clients wait for their last fetch, and send nothing that could end it."""
     waits = row["client"] in ("kafkajs", "sarama") or row["group"] == "share"
-    return waits and row["step"] == "close"
+    return bool(waits and row["step"] == "close")
 
 
 def can_be_shortened(row: Mapping[str, Any]) -> bool:

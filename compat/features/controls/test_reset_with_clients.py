@@ -30,8 +30,8 @@ KINDS = [
     ("confluent_kafka", "consumer"), ("kafka_python", "eager"), ("aiokafka", "eager"), ("franz_go", "eager"),
     ("sarama", "eager"), ("kafkajs", "eager"),
 ]  # fmt: skip
-NAMED_IN_THE_DOCS = {"franz_go-eager"}
-"""It keeps the id of the deleted topic."""
+NAMED_IN_THE_DOCS = {1: {"franz_go-eager"}, 3: {"franz_go-eager", "kafkajs-eager"}}
+"""By the number of brokers. franz-go keeps the id of a deleted topic; kafkajs drops records when leaders change."""
 
 
 class Application:
@@ -113,4 +113,4 @@ def test_each_reads_exactly_the_records_of_the_next_test(brokers, is_declared):
                 application.values = []
             create_topics()
         print(f"{brokers} brokers: a reset takes {statistics.median(seconds):.2f} s, at most {max(seconds):.2f} s")
-    assert failures.keys() <= NAMED_IN_THE_DOCS, failures
+    assert failures.keys() <= NAMED_IN_THE_DOCS[brokers], failures
