@@ -217,6 +217,8 @@ def _age(inside: Inside, ages: LogAges, step_ms: int) -> Work[list[_Transaction]
     """Take over the ages, once. Returns the transactions that have timed out with them."""
     broker = inside.broker
     clock = broker.runtime.kafka_clock
+    if step_ms and clock.advances != ages.advances:
+        yield from sessions.check_known(inside, step_ms)  # a coordinator can move between two steps
     is_new, clock.advances = clock.advances != ages.advances, ages.advances
     shards = broker.transactions.runtime.shards if broker.has_transactions else ()
     timed_out = [(name, shard.transactions[name].start_ms) for shard in shards for name in shard.timed_out()]

@@ -81,6 +81,11 @@ def test_seeds_with_controls(number: int) -> None:
     assert failing("controls", [int(os.environ.get("KLAMM_SIM_SEED", "1000")) + number]) == ""
 
 
+@pytest.mark.slow
+def test_a_member_survives_a_move_of_its_coordinator_during_an_advance() -> None:
+    assert failing("controls", [5236]) == ""
+
+
 @pytest.mark.parametrize(("program", "seed"), [(name, seed) for name in ("groups", "shares") for seed in KEPT[name]])
 @pytest.mark.slow
 def test_kept_seeds(program: str, seed: int) -> None:
