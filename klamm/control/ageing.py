@@ -128,6 +128,7 @@ async def _add(order: Order, step_ms: int, aborted: set[_Transaction]) -> None:
     """One step, with all its effects. Adds the transactions that have timed out to `aborted`."""
     ages = order.cluster.kept(Aged).ages
     if step_ms:
+        await order.until(lambda: order.on_brokers(sessions.check_known, step_ms))  # a coordinator may have moved
         epochs, leaders = await order.until(lambda: order.on_any(_leader_epochs)), await positions(order)
         advances = ages.advances.with_another(await _next_millisecond(order), step_ms)
         ages = LogAges(advances, _marks(ages, epochs, leaders, step_ms))
@@ -217,8 +218,6 @@ def _age(inside: Inside, ages: LogAges, step_ms: int) -> Work[list[_Transaction]
     """Take over the ages, once. Returns the transactions that have timed out with them."""
     broker = inside.broker
     clock = broker.runtime.kafka_clock
-    if step_ms and clock.advances != ages.advances:
-        yield from sessions.check_known(inside, step_ms)  # a coordinator can move between two steps
     is_new, clock.advances = clock.advances != ages.advances, ages.advances
     shards = broker.transactions.runtime.shards if broker.has_transactions else ()
     timed_out = [(name, shard.transactions[name].start_ms) for shard in shards for name in shard.timed_out()]

@@ -86,6 +86,11 @@ def test_a_member_survives_a_move_of_its_coordinator_during_an_advance() -> None
     assert failing("controls", [5236]) == ""
 
 
+@pytest.mark.slow
+def test_all_brokers_have_the_same_age_after_an_advance_that_timed_out() -> None:
+    assert failing("controls", [9069, 9377]) == ""
+
+
 @pytest.mark.parametrize(("program", "seed"), [(name, seed) for name in ("groups", "shares") for seed in KEPT[name]])
 @pytest.mark.slow
 def test_kept_seeds(program: str, seed: int) -> None:
