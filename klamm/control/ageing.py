@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.control import sessions
 from klamm.control.arguments import Milliseconds
 from klamm.control.errors import NotYet
-from klamm.control.inside import Inside
+from klamm.control.inside import Inside, check_loaded, coordinators
 from klamm.control.order import Order
 from klamm.control.presence import MemberKey
 from klamm.control.replicas import PartitionKey, Position, await_followers, positions
@@ -31,7 +31,6 @@ from klamm.server.periodic_work import expire_producers
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
 if TYPE_CHECKING:
-    from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
     from klamm.server.broker import Broker
 
 _STEP_MIN_MS: Final = 100
@@ -103,7 +102,7 @@ async def _check_leaders(order: Order) -> None:
     voters = [node for node in order.cluster.nodes.values() if "controller" in node.serving.roles]
     has_quorum = 2 * sum(node.is_ready for node in voters) > len(voters)
     down = [node_id for node_id, node in order.cluster.nodes.items() if has_quorum and not node.is_ready]
-    await order.on_brokers(_check_loaded, down)
+    await order.on_brokers(_check_taken_over, down)
 
 
 async def _next_millisecond(order: Order) -> int:
@@ -159,29 +158,17 @@ def _marks(
 # -- inside a broker --
 
 
-def _runtimes(broker: Broker) -> list[CoordinatorRuntime[Any]]:
-    runtimes: list[CoordinatorRuntime[Any]] = [broker.groups.runtime]
-    if broker.has_transactions:
-        runtimes.append(broker.transactions.runtime)
-    if broker.has_share_coordinator:
-        runtimes.append(broker.share_coordinator.runtime)
-    return runtimes
-
-
 def cleaner_of(broker: Broker) -> LogCleaner:
     cleaner = broker.log_dirs.cleaner
     assert isinstance(cleaner, LogCleaner)
     return cleaner
 
 
-def _check_loaded(inside: Inside, down: Collection[int]) -> Work[None]:
-    yield
-    broker = inside.broker
-    for node_id, registration in broker.metadata.image.cluster.brokers.items():
-        if node_id in down and not registration.fenced:
+def _check_taken_over(inside: Inside, down: Collection[int]) -> Work[None]:
+    for node_id in inside.broker.metadata.image.cluster.unfenced:
+        if node_id in down:
             raise NotYet(f"the controller has not noticed that broker {node_id} is down")
-    if any(runtime.is_loading for runtime in _runtimes(broker)):
-        raise NotYet(f"broker {broker.node_id} is loading its groups or transactions")
+    yield from check_loaded(inside)
 
 
 def _leader_epochs(inside: Inside) -> Work[dict[PartitionKey, int]]:
@@ -236,7 +223,7 @@ def _resume(inside: Inside, ages: LogAges) -> Work[None]:
 
 
 def _clean_up(broker: Broker) -> Work[None]:
-    for runtime in _runtimes(broker):
+    for runtime in coordinators(broker):
         yield runtime.clean_up_now()
     if broker.has_transactions:
         yield broker.transactions.check_timeouts_now()
@@ -247,7 +234,7 @@ def _expire(inside: Inside, aborted: Collection[str]) -> Work[None]:
     broker = inside.broker
     sessions.check_fired(inside)
     yield from _clean_up(broker)
-    for runtime in _runtimes(broker):
+    for runtime in coordinators(broker):
         for active in runtime.active:
             yield from waited(active.driver.execute(lambda: Decision(None)))
     topics = broker.metadata.image.topics.by_name

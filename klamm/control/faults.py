@@ -46,11 +46,11 @@ async def fault(order: Order, /, *, do: str, **keys: Any) -> dict[str, Any]:
         raise ControlError(BAD_ARGUMENT, str(error)) from None
     if "times" not in keys and rule.nth is None and rule.do != rules.COUNT:
         rule.times = 1
-    brokers = [node.serving.node_id for node in _brokers(order.cluster)]
+    brokers = [node.serving.node_id for node in order.cluster.brokers]
     if rule.nodes is not None and not any(node_id in rule.nodes for node_id in brokers):
         known = ", ".join(map(str, brokers))
         raise ControlError(NOT_FOUND, f"there is no broker {keys['node']} under control; the brokers are {known}")
-    if rule.nodes is None and any(node.is_ready for node in _brokers(order.cluster)):
+    if rule.nodes is None and any(node.is_ready for node in order.cluster.brokers):
         await order.until(order.require_all_brokers)
     ledger = order.cluster.kept(Ledger)
     if len(ledger.active) >= _RULES_MAX:
@@ -97,10 +97,6 @@ async def adopt(cluster: Controlled, texts: Sequence[str]) -> None:
         for rule, (matched, applied) in zip(ledger.active, counts, strict=False):
             rule.matched, rule.applied = rule.matched + matched, rule.applied + applied
     await ledger.install(cluster)
-
-
-def _brokers(cluster: Controlled) -> list[Node]:
-    return [node for node in cluster.nodes.values() if "broker" in node.serving.roles]
 
 
 class Ledger:
@@ -158,7 +154,7 @@ class Ledger:
         are_copies = await cluster.on_running(_install, self.active, os.getpid())
         if any(are_copies) or not are_copies:
             self._counting = self._counting or [
-                asyncio.ensure_future(self._count_for(cluster, node)) for node in _brokers(cluster)
+                asyncio.ensure_future(self._count_for(cluster, node)) for node in cluster.brokers
             ]
 
     async def _count_for(self, cluster: Controlled, node: Node) -> None:

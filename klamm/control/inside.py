@@ -6,12 +6,14 @@ from collections.abc import Callable, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from klamm.control.errors import NotYet
 from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from klamm.client.operation import Operation
+    from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.cluster_client import ClusterClient
@@ -65,3 +67,19 @@ class Inside:
     def close(self) -> None:
         if "_client" in vars(self):
             self._client.close()
+
+
+def coordinators(broker: Broker) -> list[CoordinatorRuntime[Any]]:
+    """Those that the broker has started."""
+    runtimes: list[CoordinatorRuntime[Any]] = [broker.groups.runtime]
+    if broker.has_transactions:
+        runtimes.append(broker.transactions.runtime)
+    if broker.has_share_coordinator:
+        runtimes.append(broker.share_coordinator.runtime)
+    return runtimes
+
+
+def check_loaded(inside: Inside) -> Work[None]:
+    yield
+    if any(runtime.is_loading for runtime in coordinators(inside.broker)):
+        raise NotYet(f"broker {inside.broker.node_id} is loading its groups or transactions")

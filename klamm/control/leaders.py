@@ -7,7 +7,7 @@ from typing import Any
 from klamm.client.operation import TIMEOUT_MS, check
 from klamm.client.routing import NoSuchPartition, send_to_controller
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
-from klamm.control.inside import Inside
+from klamm.control.inside import Inside, check_loaded
 from klamm.control.order import Order
 from klamm.coordinators.groups.group_coordinator import GROUP_METADATA_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
@@ -40,17 +40,13 @@ async def move(
     await order.until(lambda: order.on_any(_lead, moved, replicas))
     await order.settle()
     if replicas[0] in order.cluster.nodes:
-        await order.until(lambda: order.on(order.node(replicas[0]), _check_loaded, moved[0]))
+        await order.until(lambda: order.on(order.node(replicas[0]), check_loaded))
     return {"leader": replicas[0]}
-
-
-def _live(inside: Inside) -> list[int]:
-    return [broker_id for broker_id, each in inside.broker.metadata.image.cluster.brokers.items() if not each.fenced]
 
 
 def _check_destination(inside: Inside, to: int | None) -> Work[None]:
     yield
-    live = _live(inside)
+    live = inside.broker.metadata.image.cluster.unfenced
     if to is None and len(live) < 2:
         raise ControlError(CONFLICT, "no other broker is running: a cluster with several brokers is needed")
     if to is not None and to not in live:
@@ -77,7 +73,7 @@ def _registration(inside: Inside, partition: TopicPartition) -> PartitionRegistr
 def _new_replicas(inside: Inside, partition: TopicPartition, to: int | None) -> Work[list[int]]:
     """With the new leader first, or Kafka's balancing would move it back. One without a replica gets the leader's."""
     yield
-    now, live = _registration(inside, partition), _live(inside)
+    now, live = _registration(inside, partition), inside.broker.metadata.image.cluster.unfenced
     if to is None:
         to = next(each for each in (*now.isr, *now.replicas, *live) if each != now.leader and each in live)
     given_up = to if to in now.replicas else now.leader if now.leader >= 0 else now.replicas[0]
@@ -105,11 +101,3 @@ def _lead(inside: Inside, partition: TopicPartition, replicas: list[int]) -> Wor
     else:
         return
     raise NotYet(f"broker {replicas[0]} does not lead {name}-{index} yet")
-
-
-def _check_loaded(inside: Inside, topic: str) -> Work[None]:
-    yield
-    broker = inside.broker
-    coordinator = broker.transactions if topic == TRANSACTION_STATE_TOPIC else broker.groups
-    if coordinator.runtime.is_loading:
-        raise NotYet(f"broker {broker.node_id} is loading its groups or transactions")

@@ -74,6 +74,15 @@ class Controlled:
         """The nodes that a control has ended. Each future is resolved when its node serves again."""
         self._kept: dict[Callable[[], Any], Any] = {}
 
+    @property
+    def brokers(self) -> list[Node]:
+        """Also those that are not running."""
+        return [node for node in self.nodes.values() if "broker" in node.serving.roles]
+
+    @property
+    def running_brokers(self) -> list[Node]:
+        return [node for node in self.brokers if node.is_ready]
+
     def kept(self, kind: Callable[[], R]) -> R:
         """The one object of a class for the life of the cluster."""
         if kind not in self._kept:
@@ -103,8 +112,7 @@ class Controlled:
                 return [await node.call(function, arguments)]
             return []
 
-        brokers = [node for node in self.nodes.values() if "broker" in node.serving.roles]
-        return [each for of_node in await asyncio.gather(*map(results, brokers)) for each in of_node]
+        return [each for of_node in await asyncio.gather(*map(results, self.brokers)) for each in of_node]
 
     async def end_node(self, node: Node, *, is_clean: bool) -> None:
         """Stop or kill a node. Its owner does not take that for a failure."""
@@ -117,7 +125,7 @@ class Controlled:
         if (back := self.down.pop(node.serving.node_id, None)) is not None:
             back.set_result(None)
         with contextlib.suppress(KafkaError):  # it has ended again
-            for function, arguments in list(self.repeated.values()) if "broker" in node.serving.roles else ():
+            for function, arguments in list(self.repeated.values()) if node in self.brokers else ():
                 await node.call(function, arguments)
 
 
@@ -136,7 +144,7 @@ class Order:
     @property
     def brokers(self) -> list[Node]:
         """Those that are running. Raises ControlError if there is none."""
-        if not (brokers := [node for node in self.running if "broker" in node.serving.roles]):
+        if not (brokers := self.cluster.running_brokers):
             raise ControlError(CONFLICT, "no broker of the cluster is running: start one")
         return brokers
 
@@ -221,4 +229,4 @@ def _applied(inside: Inside, offset: int) -> Work[None]:
 
 def _live_brokers(inside: Inside) -> Work[list[int]]:
     yield
-    return [broker_id for broker_id, each in inside.broker.metadata.image.cluster.brokers.items() if not each.fenced]
+    return inside.broker.metadata.image.cluster.unfenced

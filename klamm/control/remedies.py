@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from klamm.control import faults, sessions
 from klamm.control.errors import NotYet
 from klamm.control.groups import commit, remove_members
-from klamm.control.inside import Inside
+from klamm.control.inside import Inside, check_loaded
 from klamm.control.order import Order
 from klamm.control.presence import OF_MEMBERS, SILENCE_MS, MemberKey, Presence
 from klamm.control.replicas import PartitionKey, await_replication
@@ -123,7 +123,7 @@ async def _await_coordinators(order: Order, topic: str) -> None:
     """A snapshot from before the first group or transaction lacks their topic."""
     await order.until(lambda: order.on_any(_create_internal, topic))
     await order.settle()
-    await order.until(lambda: order.on_brokers(_check_loaded))
+    await order.until(lambda: order.on_brokers(check_loaded))
 
 
 def _create_internal(inside: Inside, topic: str) -> Work[None]:
@@ -131,13 +131,6 @@ def _create_internal(inside: Inside, topic: str) -> Work[None]:
         yield from inside.broker.topics.create([topic])
     if topic not in inside.broker.metadata.image.topics.by_name:
         raise NotYet(f"topic {topic} does not exist")
-
-
-def _check_loaded(inside: Inside) -> Work[None]:
-    yield
-    broker = inside.broker
-    if broker.groups.runtime.is_loading or (broker.has_transactions and broker.transactions.runtime.is_loading):
-        raise NotYet(f"broker {broker.node_id} is loading its groups or transactions")
 
 
 # -- producers --
@@ -194,11 +187,10 @@ class FormerMembers:
         intervals_ms: dict[MemberKey, float] = {}
         topics: dict[str, int] = {}
         groups: set[str] = set()
-        for node in order.running:
-            if "broker" in node.serving.roles:
-                groups |= await order.on(node, _groups)
-                intervals_ms |= await order.on(node, _intervals_ms)
-                topics |= await order.on(node, read_topics)
+        for node in order.cluster.running_brokers:
+            groups |= await order.on(node, _groups)
+            intervals_ms |= await order.on(node, _intervals_ms)
+            topics |= await order.on(node, read_topics)
         return cls(intervals_ms, {name: count for name, count in topics.items() if name not in INTERNAL_TOPICS}, groups)
 
     @contextlib.asynccontextmanager
@@ -275,7 +267,7 @@ def _observe(inside: Inside, observer: FormerMembers, is_on: bool) -> Work[None]
 def _expel_all(inside: Inside, former: Collection[str]) -> Work[None]:
     """Remove the members of the snapshot. Those of the `former` groups get UNKNOWN_MEMBER_ID, also without a group."""
     broker, runtime = inside.broker, inside.broker.groups.runtime
-    yield from _check_loaded(inside)
+    yield from check_loaded(inside)
     broker.groups.dissolved.update(former)
     for group_id in [key for shard in runtime.shards for key, group in shard.groups.items() if group.members]:
         remove_members(inside, group_id)

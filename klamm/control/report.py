@@ -45,7 +45,7 @@ async def report(order: Order, *, since: int = 0) -> dict[str, Any]:
         if kind == "warnings":  # nodes in one process have the same
             of_all = list({row["id"]: {"time": row["time"], "text": row["text"]} for row in of_all}.values())
         rows = sorted(of_all, key=lambda row: row["time"])
-        if kind != "events":  # their order tells the story
+        if kind != "events":  # a repeated event is a new one
             rows = _without_repetitions(rows)
         result[kind] = rows[-_SHOWN:]
         if rows:
@@ -89,7 +89,7 @@ def _line(row: Row) -> str:
 
 
 class _Warnings(logging.Handler):
-    """Those of all nodes in this process. `loops`: the threads of their event loops, which tell clusters apart."""
+    """Keeps the warnings of all nodes in this process. `loops`, the threads of event loops, tell clusters apart."""
 
     def __init__(self) -> None:
         super().__init__(logging.WARNING)

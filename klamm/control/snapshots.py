@@ -117,7 +117,7 @@ async def _nodes_in_memory(order: Order, control: str) -> list[NodeInMemory]:
             reason = "runs in a process of its own" if disk is None else "has its data on disk"
             message = f"{control} needs all nodes in the memory of one process, but node {node_id} {reason}"
             raise ControlError(CONFLICT, message)
-    if any("broker" in node.serving.roles for node in order.running):
+    if order.cluster.running_brokers:
         await order.require_all_brokers()
     return [cast(NodeInMemory, node) for node in order.cluster.nodes.values()]
 

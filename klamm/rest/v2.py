@@ -86,7 +86,7 @@ def offsets(call: Call) -> Work[Json]:
 
 def brokers(call: Call) -> Work[Json]:
     yield
-    return {"brokers": sorted(b.broker_id for b in call.cluster.image.cluster.brokers.values() if not b.fenced)}
+    return {"brokers": call.cluster.image.cluster.unfenced}
 
 
 def append(call: Call) -> Work[Json]:

@@ -50,7 +50,7 @@ def served(broker: Broker, counts: Mapping[str, int]) -> Work[None]:
         return
     over: Reply[None] = Reply()
     timer = broker.clock.call_later(WAIT_MS, partial(over.resolve, None))
-    active = [each.broker_id for each in broker.metadata.image.cluster.brokers.values() if not each.fenced]
+    active = broker.metadata.image.cluster.unfenced
     asking = gather([broker.runtime.steps.begin(_ask(broker, broker_id, counts, over)) for broker_id in active])
     if isinstance(asking, Reply):
         asking.then(lambda _: over.resolve(None))

@@ -19,7 +19,7 @@ __all__ = ["Cluster", "ClusterError", "ClusterNode", "ControlError", "Fault"]
 prefers_child = False
 """Whether a cluster without the argument `process` runs in a child process. The pytest plugin sets it."""
 watchers: list[Any] = []
-"""Each is told when a cluster has `started`, is `stopping`, or has `added` a fault rule. The pytest plugin has one."""
+"""Each cluster calls their methods `started`, `stopping` and, for a fault rule, `added`. The pytest plugin adds one."""
 
 if TYPE_CHECKING:
     from klamm.testing.cluster import Cluster, ClusterError, ClusterNode, ControlError, Fault

@@ -166,6 +166,11 @@ class ClusterImage(NamedTuple):
     brokers: Mapping[int, BrokerRegistration]
     controllers: Mapping[int, ControllerRegistration]
 
+    @property
+    def unfenced(self) -> list[int]:
+        """The ids of the brokers that clients are told about, in ascending order."""
+        return sorted(broker_id for broker_id, broker in self.brokers.items() if not broker.fenced)
+
     def is_active(self, broker_id: int) -> bool:
         broker = self.brokers.get(broker_id)
         return broker is not None and broker.is_active
