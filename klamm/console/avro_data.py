@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.kproto.varint import read_varlong, write_varint
 
 if TYPE_CHECKING:
-    from klamm.registry.avro.schema import AvroSchema
+    from klamm.schemas.avro.schema import AvroSchema
 
 Reader = Callable[[bytes, int], tuple[Any, int]]
 """(data, position) -> the value, and the position after it."""

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from klamm.console.errors import ConsoleError
-from klamm.registry.json_text import read_json
+from klamm.schemas.json_text import read_json
 
 Json = dict[str, Any]
 

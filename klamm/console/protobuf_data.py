@@ -9,9 +9,9 @@ from collections.abc import Iterable
 from typing import Any, Final, TypeAlias
 
 from klamm.kproto.codec_writer import write_uvarint
-from klamm.registry.protobuf.names import types_of
-from klamm.registry.protobuf.parser import parse_proto
-from klamm.registry.protobuf.tree import SCALARS, Enum, Field, File, Message, Type
+from klamm.schemas.protobuf.names import types_of
+from klamm.schemas.protobuf.parser import parse_proto
+from klamm.schemas.protobuf.tree import SCALARS, Enum, Field, File, Message, Type
 
 _VARINT, _FIXED64, _BYTES, _GROUP, _GROUP_END, _FIXED32 = range(6)
 _FORMATS: Final = {

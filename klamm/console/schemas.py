@@ -11,11 +11,11 @@ from klamm.console.avro_data import read_avro, write_avro
 from klamm.console.errors import ConsoleError
 from klamm.console.protobuf_data import ProtobufCodec
 from klamm.http.message import Request
-from klamm.registry.avro.kind import AvroText
-from klamm.registry.parsed import InvalidSchemaError, ParsedSchema, Referenced
-from klamm.registry.protobuf.kind import ProtobufSchema
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import waited
+from klamm.schemas.avro.kind import AvroText
+from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema, Referenced
+from klamm.schemas.protobuf.kind import ProtobufSchema
 
 if TYPE_CHECKING:
     from klamm.http.message import Handler
@@ -163,14 +163,14 @@ class Schemas:
 
 def _parse_text(kind: str, text: str, referenced: list[Referenced]) -> ParsedSchema:
     if kind == "AVRO":
-        from klamm.registry.avro.kind import parse as parse_avro
+        from klamm.schemas.avro.kind import parse as parse_avro
 
         return parse_avro(text, referenced, False)
     if kind == "PROTOBUF":
-        from klamm.registry.protobuf.kind import parse as parse_protobuf
+        from klamm.schemas.protobuf.kind import parse as parse_protobuf
 
         return parse_protobuf(text, referenced, False)
-    from klamm.registry.json_schema.kind import parse as parse_json
+    from klamm.schemas.json_schema.kind import parse as parse_json
 
     return parse_json(text, referenced, False)
 

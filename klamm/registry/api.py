@@ -20,9 +20,9 @@ from klamm.registry.errors import (
     STORE_TIMED_OUT,
     RegistryError,
 )
-from klamm.registry.json_text import compact_json
 from klamm.registry.operations import OPERATIONS, READING_ALL, READING_BODIES, Operations, RawText, Result
 from klamm.runtime.reply import Reply
+from klamm.schemas.json_text import compact_json
 
 V1: Final = "application/vnd.schemaregistry.v1+json"
 _TYPES: Final = (V1, "application/vnd.schemaregistry+json", "application/json")

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from klamm.registry.parsed import InvalidSchemaError, ParsedSchema
 from klamm.registry.schema_parser import SchemaParser
+from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema
 
 if TYPE_CHECKING:
     from klamm.registry.stored_schema import Json, SchemaContent, StoredSchema

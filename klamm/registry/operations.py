@@ -7,11 +7,9 @@ from typing import Any, Final, TypeAlias
 
 from klamm.log.machine import Decision
 from klamm.registry import associations, deletion, queries, scopes
-from klamm.registry.avro.tags import with_tags
+from klamm.registry.avro_tags import with_tags
 from klamm.registry.call import Call
 from klamm.registry.errors import INVALID_SCHEMA, RegistryError, invalid_schema, schema_not_found, version_not_found
-from klamm.registry.json_text import compact_json
-from klamm.registry.parsed import InvalidSchemaError, is_descriptor
 from klamm.registry.records import RegistryRecord
 from klamm.registry.registration import Registration
 from klamm.registry.request_body import read_config, read_draft
@@ -19,6 +17,8 @@ from klamm.registry.schema_parser import SchemaParser
 from klamm.registry.state import RegistryState
 from klamm.registry.stored_schema import KINDS, Json, StoredSchema
 from klamm.registry.subjects import DEFAULT_CONTEXT
+from klamm.schemas.json_text import compact_json
+from klamm.schemas.parsed import InvalidSchemaError, is_descriptor
 
 CONFLUENT_RELEASE: Final = "8.3.1"
 """The release whose behaviour this registry has. Clients can ask for it."""

@@ -8,9 +8,9 @@ from __future__ import annotations
 import json
 from typing import Any, Final, NamedTuple
 
-from klamm.registry.json_text import compact_json
 from klamm.registry.stored_schema import Json, Reference, SchemaContent, StoredSchema
 from klamm.registry.subjects import normal_subject
+from klamm.schemas.json_text import compact_json
 
 TOPIC: Final = "_schemas"
 _TENANT: Final = "default"

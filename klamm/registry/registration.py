@@ -10,12 +10,12 @@ from klamm.log.machine import Decision
 from klamm.registry import errors
 from klamm.registry.errors import RegistryError, invalid_schema, not_permitted, schema_not_found, subject_not_found
 from klamm.registry.levels import incompatibilities
-from klamm.registry.parsed import InvalidSchemaError, ParsedSchema
 from klamm.registry.records import RegistryRecord, context_record, schema_record, schema_tombstone
 from klamm.registry.schema_parser import SchemaParser, check_kind, described
 from klamm.registry.scopes import IMPORT, check_mode, config_for, mode_for
 from klamm.registry.stored_schema import METADATA_PARTS, Json, Reference, SchemaContent, StoredSchema, subject_of
 from klamm.registry.subjects import DEFAULT_CONTEXT, context_of, join_subject, split_subject
+from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema
 
 if TYPE_CHECKING:
     from klamm.registry.state import RegistryState

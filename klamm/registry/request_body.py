@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any, Final
 
 from klamm.registry.errors import RegistryError
-from klamm.registry.json_text import read_json
 from klamm.registry.registration import Draft
 from klamm.registry.stored_schema import METADATA_PARTS, Json, Reference, SchemaContent
+from klamm.schemas.json_text import read_json
 
 _RULE_KINDS: Final = ("CONDITION", "TRANSFORM")
 _RULE_MODES: Final = ("DOWNGRADE", "READ", "UPGRADE", "UPDOWN", "WRITE", "WRITEREAD")

@@ -7,9 +7,9 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from klamm.registry.errors import RegistryError, invalid_schema
-from klamm.registry.parsed import InvalidSchemaError, ParsedSchema, Referenced
 from klamm.registry.stored_schema import KINDS, Reference, SchemaContent, subject_of
 from klamm.registry.subjects import context_of
+from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema, Referenced
 
 if TYPE_CHECKING:
     from klamm.registry.state import RegistryState
@@ -70,15 +70,15 @@ class SchemaParser:
 
 def _parse(content: SchemaContent, referenced: Sequence[Referenced], is_new: bool) -> ParsedSchema:
     if content.kind == "AVRO":
-        from klamm.registry.avro.kind import parse as parse_avro
+        from klamm.schemas.avro.kind import parse as parse_avro
 
         return parse_avro(content.text, referenced, is_new)
     if content.kind == "JSON":
-        from klamm.registry.json_schema.kind import parse as parse_json
+        from klamm.schemas.json_schema.kind import parse as parse_json
 
         return parse_json(content.text, referenced, is_new)
     if content.kind == "PROTOBUF":
-        from klamm.registry.protobuf.kind import parse as parse_protobuf
+        from klamm.schemas.protobuf.kind import parse as parse_protobuf
 
         return parse_protobuf(content.text, referenced, is_new)
     raise InvalidSchemaError(f"this registry has no parser for {content.kind}")

@@ -10,10 +10,10 @@ from klamm.http.json_body import json_body
 from klamm.http.message import Response
 from klamm.http.routes import InvalidPathError, Routes
 from klamm.kproto.errors import KafkaError
-from klamm.registry.json_text import compact_json
 from klamm.rest import reading, v2, v3_groups, v3_records, v3_topics
 from klamm.rest.call import Call
 from klamm.rest.errors import RestError, from_kafka
+from klamm.schemas.json_text import compact_json
 
 if TYPE_CHECKING:
     from klamm.http.message import Request

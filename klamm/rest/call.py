@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from klamm.client.configs import TOPIC, Setting, describe_configs
 from klamm.client.producing import NewRecord, Producer, Results
-from klamm.registry.json_text import read_json
 from klamm.registry.records import TOPIC as SCHEMAS
 from klamm.rest.errors import RestError, topic_not_found
 from klamm.rest.values import Json, as_object
+from klamm.schemas.json_text import read_json
 from klamm.server.cluster_client import context_of
 from klamm.server.http_services import http_listener
 from klamm.server.security.permissions import Operation

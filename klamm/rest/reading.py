@@ -11,11 +11,11 @@ from klamm.client.offsets import LATEST, Position, find_positions, list_offsets
 from klamm.client.reading import Consumed, Reader
 from klamm.http.message import Response
 from klamm.kproto.errors import KafkaError
-from klamm.registry.json_text import compact_json, read_json
 from klamm.rest.call import Call
 from klamm.rest.errors import RestError
 from klamm.rest.v3_records import parse_time
 from klamm.rest.values import as_base64
+from klamm.schemas.json_text import compact_json, read_json
 
 if TYPE_CHECKING:
     from klamm.http.streamed_body import StreamedBody

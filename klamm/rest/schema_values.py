@@ -8,7 +8,6 @@ from urllib.parse import quote
 
 from klamm.console.schemas import PREFIX_BYTES, Schemas
 from klamm.http.message import Request
-from klamm.registry.json_text import compact_json
 from klamm.rest.errors import (
     CONVERSION_FAILED,
     INVALID_SCHEMA,
@@ -19,6 +18,7 @@ from klamm.rest.errors import (
 )
 from klamm.rest.values import Encoder, Json, optional
 from klamm.runtime.steps import waited
+from klamm.schemas.json_text import compact_json
 
 if TYPE_CHECKING:
     from klamm.http.message import Handler

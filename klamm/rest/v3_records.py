@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.client.producing import Appended, NewRecord
 from klamm.http.message import Response
 from klamm.kproto.errors import KafkaError
-from klamm.registry.json_text import compact_json
 from klamm.rest.call import Call
 from klamm.rest.errors import RestError, from_kafka, partition_not_found
 from klamm.rest.schema_values import KINDS
 from klamm.rest.v3_resources import Links
 from klamm.rest.values import ENCODERS, Json, as_object, check_fields, encoded, from_base64, optional
 from klamm.runtime.steps import in_parts
+from klamm.schemas.json_text import compact_json
 
 if TYPE_CHECKING:
     from klamm.runtime.steps import Work

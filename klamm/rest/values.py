@@ -7,8 +7,8 @@ import binascii
 from collections.abc import Callable
 from typing import Any, Final
 
-from klamm.registry.json_text import compact_json
 from klamm.rest.errors import RestError
+from klamm.schemas.json_text import compact_json
 
 Json = dict[str, Any]
 

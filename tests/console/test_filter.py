@@ -15,8 +15,8 @@ from klamm.console.export import csv_cell, writer
 from klamm.console.record_filter import Candidate, parse_filter
 from klamm.console.schemas import Schemas
 from klamm.kproto.records import Record
-from klamm.registry.json_text import read_json
 from klamm.runtime.runtime import Runtime
+from klamm.schemas.json_text import read_json
 from tests.clock import FakeClock
 
 VALUE = {"id": 7, "name": "Ann Lee", "tags": ["a", {"b": None}], "total": 12.5, "ok": True}

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from klamm.console.avro_data import write_avro
-from klamm.registry.avro.parser import parse_avro
+from klamm.schemas.avro.parser import parse_avro
 from tests.loop_watchdog import LoopWatchdog
 from tests.served_node import served_node
 

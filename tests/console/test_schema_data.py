@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from klamm.console.avro_data import AvroDataError, read_avro, write_avro
 from klamm.console.protobuf_data import ProtobufCodec, ProtobufDataError
-from klamm.registry.avro.parser import parse_avro
-from klamm.registry.protobuf.parser import parse_proto
+from klamm.schemas.avro.parser import parse_avro
+from klamm.schemas.protobuf.parser import parse_proto
 
 AVRO = parse_avro(
     json.dumps(

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from klamm.registry.avro.compatibility import differences, message
-from klamm.registry.avro.parser import parse_avro
-from klamm.registry.avro.schema import AvroError
-from klamm.registry.avro.text import avro_text
+from klamm.schemas.avro.compatibility import differences, message
+from klamm.schemas.avro.parser import parse_avro
+from klamm.schemas.avro.schema import AvroError
+from klamm.schemas.avro.text import avro_text
 from tests.counting import bytecodes
 from tests.registry.recorded import Registry, rows
 

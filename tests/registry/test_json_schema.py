@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from klamm.registry.json_schema.kind import JsonSchema, parse
-from klamm.registry.parsed import InvalidSchemaError, Referenced
+from klamm.schemas.json_schema.kind import JsonSchema, parse
+from klamm.schemas.parsed import InvalidSchemaError, Referenced
 from tests.registry.recorded import rows
 
 

@@ -7,10 +7,10 @@ from time import process_time
 
 import pytest
 
-from klamm.registry.parsed import InvalidSchemaError
-from klamm.registry.protobuf.kind import ProtobufSchema, parse
-from klamm.registry.protobuf.parser import parse_proto
-from klamm.registry.protobuf.text import proto_text
+from klamm.schemas.parsed import InvalidSchemaError
+from klamm.schemas.protobuf.kind import ProtobufSchema, parse
+from klamm.schemas.protobuf.parser import parse_proto
+from klamm.schemas.protobuf.text import proto_text
 from tests.registry.recorded import rows
 
 EVERYTHING = """syntax = "proto2";

@@ -23,9 +23,9 @@ from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.presets.certificates import certificates
-from klamm.registry.json_text import read_json
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TlsClientNetwork
+from klamm.schemas.json_text import read_json
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.network.broker_channels import BrokerChannels
 from tests.loop_watchdog import LoopWatchdog

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from klamm.registry.parsed import InvalidSchemaError
-from klamm.registry.protobuf.tree import SCALARS, Enum, Field, File, Message, Type
+from klamm.schemas.parsed import InvalidSchemaError
+from klamm.schemas.protobuf.tree import SCALARS, Enum, Field, File, Message, Type
 
 _KNOWN_PACKAGES: Final = ("google.protobuf.", "google.type.", "confluent.")
 """Their types are available in every registry, without references."""

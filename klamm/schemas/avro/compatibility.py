@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from klamm.registry.avro.schema import PRIMITIVES, AvroSchema, Field
+from klamm.schemas.avro.schema import PRIMITIVES, AvroSchema, Field
 
 _PROMOTIONS: Final = {
     "long": frozenset({"int"}),

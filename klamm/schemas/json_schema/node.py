@@ -10,7 +10,7 @@ from functools import cached_property
 from typing import Any, Final
 from urllib.parse import unquote, urljoin
 
-from klamm.registry.parsed import InvalidSchemaError
+from klamm.schemas.parsed import InvalidSchemaError
 
 CRITERIA: Final = ("allOf", "anyOf", "oneOf")
 _KEYWORDS: Final = {

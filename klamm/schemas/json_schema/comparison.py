@@ -6,9 +6,9 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from klamm.metadata.controller.hash_order import in_hash_order
-from klamm.registry.json_schema.keywords import LIMITS, Change, limit_change
-from klamm.registry.json_schema.node import Node
-from klamm.registry.json_schema.property_patterns import matches
+from klamm.schemas.json_schema.keywords import LIMITS, Change, limit_change
+from klamm.schemas.json_schema.node import Node
+from klamm.schemas.json_schema.property_patterns import matches
 
 LENIENT: Final = frozenset(
     {

@@ -6,14 +6,14 @@ import base64
 from collections.abc import Sequence
 from functools import cached_property
 
-from klamm.registry.parsed import ParsedSchema, Referenced, is_descriptor
-from klamm.registry.protobuf.comparison import Proto, compare, message
-from klamm.registry.protobuf.descriptor import descriptor
-from klamm.registry.protobuf.descriptor_reader import read_descriptor
-from klamm.registry.protobuf.names import Names, check
-from klamm.registry.protobuf.normal import normal
-from klamm.registry.protobuf.parser import parse_proto
-from klamm.registry.protobuf.text import proto_text
+from klamm.schemas.parsed import ParsedSchema, Referenced, is_descriptor
+from klamm.schemas.protobuf.comparison import Proto, compare, message
+from klamm.schemas.protobuf.descriptor import descriptor
+from klamm.schemas.protobuf.descriptor_reader import read_descriptor
+from klamm.schemas.protobuf.names import Names, check
+from klamm.schemas.protobuf.normal import normal
+from klamm.schemas.protobuf.parser import parse_proto
+from klamm.schemas.protobuf.text import proto_text
 
 
 def parse(text: str, referenced: Sequence[Referenced], is_new: bool) -> ProtobufSchema:

@@ -6,11 +6,11 @@ import base64
 import binascii
 import re
 
-from klamm.registry.parsed import InvalidSchemaError
-from klamm.registry.protobuf import options
-from klamm.registry.protobuf.descriptor import LABELS, TYPES
-from klamm.registry.protobuf.options import escaped, read_options
-from klamm.registry.protobuf.tree import (
+from klamm.schemas.parsed import InvalidSchemaError
+from klamm.schemas.protobuf import options
+from klamm.schemas.protobuf.descriptor import LABELS, TYPES
+from klamm.schemas.protobuf.options import escaped, read_options
+from klamm.schemas.protobuf.tree import (
     Enum,
     EnumValue,
     Extend,
@@ -24,7 +24,7 @@ from klamm.registry.protobuf.tree import (
     Range,
     Service,
 )
-from klamm.registry.protobuf.wire import Fields, int_of, read, text_of
+from klamm.schemas.protobuf.wire import Fields, int_of, read, text_of
 
 
 def read_descriptor(text: str) -> File:

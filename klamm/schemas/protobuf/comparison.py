@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from klamm.metadata.controller.hash_order import in_hash_order
-from klamm.registry.protobuf.names import Names
-from klamm.registry.protobuf.tree import Field, File, Message, OneOf
+from klamm.schemas.protobuf.names import Names
+from klamm.schemas.protobuf.tree import Field, File, Message, OneOf
 
 _INTEGER: Final = "integer"
 _GROUPS: Final = {

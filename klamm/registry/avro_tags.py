@@ -6,10 +6,10 @@ from dataclasses import replace
 from typing import Any, Final
 
 from klamm.registry.errors import RegistryError, invalid_schema
-from klamm.registry.json_text import read_json, write_json
 from klamm.registry.registration import Draft
 from klamm.registry.request_body import object_list
 from klamm.registry.stored_schema import Json, StoredSchema
+from klamm.schemas.json_text import read_json, write_json
 
 _TAGS: Final = "confluent:tags"
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from klamm.registry.protobuf.tree import (
+from klamm.schemas.protobuf.tree import (
     MAX,
     Enum,
     Extend,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from klamm.registry.protobuf.tokens import Tokens
-from klamm.registry.protobuf.tree import (
+from klamm.schemas.protobuf.tokens import Tokens
+from klamm.schemas.protobuf.tree import (
     MAX,
     Enum,
     EnumValue,

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterable
 from typing import Final, TypeAlias
 
-from klamm.registry.protobuf.tree import Option
-from klamm.registry.protobuf.wire import Fields, encode, read
+from klamm.schemas.protobuf.tree import Option
+from klamm.schemas.protobuf.wire import Fields, encode, read
 
 _TEXT, _FLAG = "text", "flag"
 Options: TypeAlias = dict[str, tuple[int, str | tuple[str, ...]]]

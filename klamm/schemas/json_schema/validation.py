@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final
 
-from klamm.registry.json_schema.node import Documents
-from klamm.registry.parsed import InvalidSchemaError
+from klamm.schemas.json_schema.node import Documents
+from klamm.schemas.parsed import InvalidSchemaError
 
 _TYPES: Final = frozenset({"array", "boolean", "integer", "null", "number", "object", "string"})
 _SCHEMAS: Final = frozenset(

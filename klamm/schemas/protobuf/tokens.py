@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final, NoReturn
 
-from klamm.registry.parsed import InvalidSchemaError
+from klamm.schemas.parsed import InvalidSchemaError
 
 _TOKEN: Final = re.compile(
     r"""\s+|//[^\n]*|/\*.*?\*/

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
-from klamm.registry.avro.defaults import is_valid_default
-from klamm.registry.avro.schema import NAMED, PRIMITIVES, AvroError, AvroSchema, Field
-from klamm.registry.json_text import read_json, write_json
+from klamm.schemas.avro.defaults import is_valid_default
+from klamm.schemas.avro.schema import NAMED, PRIMITIVES, AvroError, AvroSchema, Field
+from klamm.schemas.json_text import read_json, write_json
 
 _SCHEMA_PROPERTIES: Final = frozenset(
     {"doc", "fields", "items", "name", "namespace", "size", "symbols", "values", "type", "aliases"}
@@ -55,7 +55,7 @@ def named_types(schemas: Iterable[AvroSchema]) -> list[AvroSchema]:
 
 
 def _described(schema: AvroSchema) -> str:
-    from klamm.registry.avro.text import avro_text
+    from klamm.schemas.avro.text import avro_text
 
     return avro_text(schema)
 

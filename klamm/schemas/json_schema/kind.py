@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from functools import cached_property
 from typing import Any
 
-from klamm.registry.json_schema.comparison import Comparison
-from klamm.registry.json_schema.keywords import message
-from klamm.registry.json_schema.node import Documents, Node, load
-from klamm.registry.json_schema.validation import check
-from klamm.registry.json_text import read_json, write_json
-from klamm.registry.parsed import InvalidSchemaError, ParsedSchema, Referenced
+from klamm.schemas.json_schema.comparison import Comparison
+from klamm.schemas.json_schema.keywords import message
+from klamm.schemas.json_schema.node import Documents, Node, load
+from klamm.schemas.json_schema.validation import check
+from klamm.schemas.json_text import read_json, write_json
+from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema, Referenced
 
 
 def parse(text: str, referenced: Sequence[Referenced], is_new: bool) -> JsonSchema:

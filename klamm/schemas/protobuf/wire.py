@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Any, TypeAlias
 
 from klamm.kproto.codec_writer import write_uvarint
-from klamm.registry.parsed import InvalidSchemaError
+from klamm.schemas.parsed import InvalidSchemaError
 
 Fields: TypeAlias = dict[int, list[Any]]
 """Number -> values in order: an int, or bytes for texts and messages."""

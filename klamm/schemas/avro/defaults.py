@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from klamm.registry.avro.schema import AvroSchema
+from klamm.schemas.avro.schema import AvroSchema
 
 _RANGES: Final = {"int": 1 << 31, "long": 1 << 63}
 _DOUBLE_END: Final = 1 << 1023

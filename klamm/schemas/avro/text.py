@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from klamm.registry.avro.defaults import normal_default
-from klamm.registry.avro.schema import NAMED, PRIMITIVES, AvroSchema, Field
-from klamm.registry.json_text import json_string, write_json
+from klamm.schemas.avro.defaults import normal_default
+from klamm.schemas.avro.schema import NAMED, PRIMITIVES, AvroSchema, Field
+from klamm.schemas.json_text import json_string, write_json
 
 
 def avro_text(

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import cached_property
 
-from klamm.registry.avro.compatibility import differences, message
-from klamm.registry.avro.parser import named_types, parse_avro
-from klamm.registry.avro.schema import AvroError, AvroSchema
-from klamm.registry.avro.text import avro_text
-from klamm.registry.parsed import InvalidSchemaError, ParsedSchema, Referenced
+from klamm.schemas.avro.compatibility import differences, message
+from klamm.schemas.avro.parser import named_types, parse_avro
+from klamm.schemas.avro.schema import AvroError, AvroSchema
+from klamm.schemas.avro.text import avro_text
+from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema, Referenced
 
 
 def parse(text: str, referenced: Sequence[Referenced], is_new: bool) -> AvroText:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from klamm.registry.protobuf import options
-from klamm.registry.protobuf.names import Names
-from klamm.registry.protobuf.options import encode_options, unescaped, without_quotes
-from klamm.registry.protobuf.tree import Enum, Field, File, Message, Option, Range, Service
-from klamm.registry.protobuf.wire import encode
+from klamm.schemas.protobuf import options
+from klamm.schemas.protobuf.names import Names
+from klamm.schemas.protobuf.options import encode_options, unescaped, without_quotes
+from klamm.schemas.protobuf.tree import Enum, Field, File, Message, Option, Range, Service
+from klamm.schemas.protobuf.wire import encode
 
 _Item = tuple[int, int | str | bytes]
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from klamm.registry.protobuf.names import Names
-from klamm.registry.protobuf.tree import SCALARS, Enum, Extend, Field, File, Group, Message, OneOf, Option, Range
+from klamm.schemas.protobuf.names import Names
+from klamm.schemas.protobuf.tree import SCALARS, Enum, Extend, Field, File, Group, Message, OneOf, Option, Range
 
 
 def normal(file: File, names: Names) -> File:
