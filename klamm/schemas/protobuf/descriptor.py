@@ -7,34 +7,12 @@ from typing import Final
 
 from klamm.schemas.protobuf import options
 from klamm.schemas.protobuf.names import Names
-from klamm.schemas.protobuf.options import encode_options, unescaped, without_quotes
+from klamm.schemas.protobuf.options import LABELS, TYPES, encode_options, unescaped, without_quotes
 from klamm.schemas.protobuf.tree import Enum, Field, File, Message, Option, Range, Service
 from klamm.schemas.protobuf.wire import encode
 
 _Item = tuple[int, int | str | bytes]
 
-TYPES: Final = (
-    "",
-    "double",
-    "float",
-    "int64",
-    "uint64",
-    "int32",
-    "fixed64",
-    "fixed32",
-    "bool",
-    "string",
-    "group",
-    "message",
-    "bytes",
-    "uint32",
-    "enum",
-    "sfixed32",
-    "sfixed64",
-    "sint32",
-    "sint64",
-)
-LABELS: Final = ("", "optional", "required", "repeated")
 FILE_NAME: Final = "default"
 
 

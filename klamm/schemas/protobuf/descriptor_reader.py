@@ -8,8 +8,7 @@ import re
 
 from klamm.schemas.parsed import InvalidSchemaError
 from klamm.schemas.protobuf import options
-from klamm.schemas.protobuf.descriptor import LABELS, TYPES
-from klamm.schemas.protobuf.options import escaped, read_options
+from klamm.schemas.protobuf.options import LABELS, TYPES, escaped, read_options
 from klamm.schemas.protobuf.tree import (
     Enum,
     EnumValue,
@@ -33,6 +32,10 @@ def read_descriptor(text: str) -> File:
         data = base64.b64decode(re.sub(r"\s", "", text), altchars=b"-_" if "-" in text or "_" in text else None)
     except binascii.Error as error:
         raise InvalidSchemaError(f"neither a .proto file nor a descriptor in base64: {error}") from None
+    return read_file(data)
+
+
+def read_file(data: bytes) -> File:
     fields = read(data)
     syntax = text_of(fields, 12)
     if syntax == "editions":

@@ -2,77 +2,101 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from typing import Final
+from collections.abc import Iterator, Sequence
+from functools import cache
+from typing import NamedTuple
 
 from klamm.schemas.parsed import InvalidSchemaError
+from klamm.schemas.protobuf.built_in import PATHS, built_in
 from klamm.schemas.protobuf.tree import SCALARS, Enum, Field, File, Message, Type
 
-_KNOWN_PACKAGES: Final = ("google.protobuf.", "google.type.", "confluent.")
-"""Their types are available in every registry, without references."""
-_KNOWN_ENUMS: Final = frozenset(
-    {
-        "google.protobuf.Edition",
-        "google.protobuf.Field.Cardinality",
-        "google.protobuf.Field.Kind",
-        "google.protobuf.NullValue",
-        "google.protobuf.Syntax",
-        "google.type.CalendarPeriod",
-        "google.type.DayOfWeek",
-        "google.type.Month",
-    }
-)
+
+class Found(NamedTuple):
+    """A type with its full name."""
+
+    name: str
+    type: Type
+    file: File
 
 
-def types_of(file: File) -> Iterator[tuple[str, Type]]:
-    """All messages and enums of a file, with their full names."""
-    prefix = f"{file.package}." if file.package else ""
-    waiting: list[tuple[str, Type]] = [(f"{prefix}{message.name}", message) for message in file.messages]
-    waiting += [(f"{prefix}{enum.name}", enum) for enum in file.enums]
+def joined(scope: str, name: str) -> str:
+    return f"{scope}.{name}" if scope else name
+
+
+def top_names(item: File | Message) -> list[str]:
+    return [message.name for message in item.messages] + [enum.name for enum in item.enums]
+
+
+def types_of(file: File) -> Iterator[Found]:
+    """All messages and enums of a file."""
+    waiting: list[tuple[str, Sequence[Type]]] = [(file.package, [*file.messages, *file.enums])]
     while waiting:
-        name, item = waiting.pop()
-        yield name, item
-        if isinstance(item, Message):
-            waiting += [(f"{name}.{inner.name}", inner) for inner in item.messages]
-            waiting += [(f"{name}.{enum.name}", enum) for enum in item.enums]
-            waiting += [(f"{name}.{group.name}", Message(group.name, group.fields)) for group in item.groups]
+        scope, items = waiting.pop()
+        for item in items:
+            name = joined(scope, item.name)
+            yield Found(name, item, file)
+            if isinstance(item, Message):
+                waiting.append((name, [*item.all_messages(), *item.enums]))
+
+
+@cache
+def built_in_types(prefix: str) -> dict[str, Found]:
+    return {found.name: found for path in PATHS[prefix] for found in types_of(built_in(path))}
 
 
 class Names:
-    """The types that a file can use: its own, and those of the files that it refers to."""
+    """The types that a file can use: its own, those of the files that it refers to, and the built-in ones."""
 
-    def __init__(self, file: File, others: Iterable[File]) -> None:
-        self._is_enum: dict[str, bool] = {}
-        for item in (*others, file):
-            self._is_enum.update({name: isinstance(found, Enum) for name, found in types_of(item)})
+    def __init__(self, file: File, others: Sequence[tuple[str, Names]]) -> None:
+        self.file = file
+        self._own = {found.name: found for found in types_of(file)}
+        self.others = [names for _, names in others]
+        self._files = {path: names.file for path, names in others}
+        self._referenced: dict[str, Found] = {}
+        for _, names in others:
+            self._referenced.update(names._own)
 
-    def full_name(self, name: str, scope: str) -> str | None:
-        """The full name of a type as `name` refers to it in a message or package; None if there is none."""
+    def find(self, name: str, scope: str) -> Found | None:
+        """The type that `name` refers to in a message or package."""
         if name.startswith("."):
-            return name[1:] if self._exists(name[1:]) else None
+            return self._get(name[1:])
         while True:
-            candidate = f"{scope}.{name}" if scope else name
-            if self._exists(candidate):
-                return candidate
-            if not scope:
-                return None
+            found = self._get(joined(scope, name))
+            if found is not None or not scope:
+                return found
             scope = scope.rpartition(".")[0]
 
-    def _exists(self, name: str) -> bool:
-        return name in self._is_enum or name.startswith(_KNOWN_PACKAGES)
+    def find_referenced(self, full_name: str) -> Found | None:
+        return self._referenced.get(full_name)
+
+    def imported(self, path: str) -> File | None:
+        is_built_in = path not in self._files and any(path in paths for paths in PATHS.values())
+        return built_in(path) if is_built_in else self._files.get(path)
+
+    def _get(self, name: str) -> Found | None:
+        found = self._own.get(name) or self._referenced.get(name)
+        for prefix in PATHS:
+            if found is None and name.startswith(prefix):
+                found = built_in_types(prefix).get(name)
+        return found
+
+    def full_name(self, name: str, scope: str) -> str | None:
+        found = self.find(name, scope)
+        return None if found is None else found.name
 
     def is_enum(self, full_name: str) -> bool:
-        return self._is_enum.get(full_name, full_name in _KNOWN_ENUMS)
+        found = self._get(full_name)
+        return found is not None and isinstance(found.type, Enum)
 
 
 def check(file: File, names: Names) -> None:
     """Check the names and numbers of a new file. Raises InvalidSchemaError."""
-    _check_distinct(_type_names(file), file.package or "the file")
-    for full_name, item in types_of(file):
+    _check_distinct(top_names(file), file.package or "the file")
+    for full_name, item, _ in types_of(file):
         if isinstance(item, Enum):
             continue
         fields = list(item.all_fields())
-        _check_distinct(_type_names(item), full_name)
+        _check_distinct(top_names(item), full_name)
         _check_distinct([field.name for field in fields], full_name)
         numbers: dict[int, Field] = {}
         for field in fields:
@@ -84,10 +108,6 @@ def check(file: File, names: Names) -> None:
             for name in (field.value,) if field.type == "map" else (field.type,):
                 if name not in SCALARS and names.full_name(name, full_name) is None:
                     raise InvalidSchemaError(f"Could not resolve type: {name}")
-
-
-def _type_names(item: File | Message) -> list[str]:
-    return [message.name for message in item.messages] + [enum.name for enum in item.enums]
 
 
 def _check_distinct(names: Sequence[str], where: str) -> None:

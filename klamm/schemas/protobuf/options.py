@@ -9,6 +9,28 @@ from typing import Final, TypeAlias
 from klamm.schemas.protobuf.tree import Option
 from klamm.schemas.protobuf.wire import Fields, encode, read
 
+TYPES: Final = (
+    "",
+    "double",
+    "float",
+    "int64",
+    "uint64",
+    "int32",
+    "fixed64",
+    "fixed32",
+    "bool",
+    "string",
+    "group",
+    "message",
+    "bytes",
+    "uint32",
+    "enum",
+    "sfixed32",
+    "sfixed64",
+    "sint32",
+    "sint64",
+)
+LABELS: Final = ("", "optional", "required", "repeated")
 _TEXT, _FLAG = "text", "flag"
 Options: TypeAlias = dict[str, tuple[int, str | tuple[str, ...]]]
 """Name -> number, and the kind of value or the names of an enum's values."""
@@ -100,7 +122,8 @@ def escaped(text: str) -> str:
 
 def unescaped(value: str) -> str:
     """The value of a string in a .proto file."""
-    return _ESCAPE.sub(_unescape, without_quotes(value))
+    data = _ESCAPE.sub(_unescape, without_quotes(value).encode("utf-8", "replace").decode("latin-1"))
+    return data.encode("latin-1", "replace").decode("utf-8", "replace")
 
 
 def without_quotes(value: str) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
@@ -25,6 +26,7 @@ SCALARS: Final = frozenset(
         "uint64",
     }
 )
+MAP_KEYS: Final = SCALARS - {"bytes", "double", "float"}
 MAX: Final = 536870911
 """The highest field number, `max` in ranges."""
 
@@ -111,6 +113,24 @@ class Message:
         for one_of in self.one_ofs:
             yield from one_of.fields
 
+    def all_groups(self) -> list[Group]:
+        return self.groups + [group for one_of in self.one_ofs for group in one_of.groups]
+
+    def members(self) -> list[Field | Group]:
+        return [*self.all_fields(), *self.all_groups()]
+
+    def all_messages(self) -> list[Message]:
+        """The nested messages, and those that groups define."""
+        return self.messages + [Message(group.name, group.fields) for group in self.all_groups()]
+
+    def is_map_entry(self) -> bool:
+        """Whether this is the entry of a map in the form that a descriptor has."""
+        return (
+            Option("map_entry", "true") in self.options
+            and [(item.name, item.number) for item in self.fields] == [("key", 1), ("value", 2)]
+            and self.fields[0].type in MAP_KEYS
+        )
+
 
 @dataclass
 class Extend:
@@ -158,3 +178,15 @@ class File:
 
 
 Type: TypeAlias = Message | Enum
+
+
+def camel_case(name: str) -> str:
+    """The name that a field has in JSON without an option."""
+    return re.sub("_+(.?)", lambda match: match[1].upper(), name)
+
+
+def entry_of(item: Field) -> Message:
+    """The message that the entries of a map have."""
+    name = camel_case(item.name)
+    fields = [Field("key", 1, item.key), Field("value", 2, item.value)]
+    return Message(f"{name[:1].upper()}{name[1:]}Entry", fields, options=[Option("map_entry", "true")])

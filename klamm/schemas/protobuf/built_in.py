@@ -1,0 +1,56 @@
+"""The files that a schema can use without references, as in Confluent's registry.
+
+Only the modules of `google.protobuf` are imported. Any other generated module would add its file to protobuf's default
+pool, where it can clash with a copy of the program that klamm runs in.
+"""
+
+from __future__ import annotations
+
+from functools import cache
+from importlib import import_module
+from importlib.resources import files
+from typing import Final
+
+from klamm.schemas.protobuf.descriptor_reader import read_file
+from klamm.schemas.protobuf.parser import parse_proto
+from klamm.schemas.protobuf.tree import File
+
+_GOOGLE_PROTOBUF: Final = "any api descriptor duration empty field_mask source_context struct timestamp type wrappers"
+_GOOGLE_TYPE: Final = (
+    "calendar_period color date datetime dayofweek decimal expr fraction interval latlng money month phone_number "
+    "postal_address quaternion timeofday"
+)
+_CONFLUENT: Final = {
+    "confluent/meta.proto": """
+        syntax = "proto3"; package confluent; import "google/protobuf/descriptor.proto";
+        message Meta {
+          string doc = 1; map<string, string> params = 2; repeated string tags = 3; repeated Rule rules = 4;
+        }
+        message Rule { string name = 1; string doc = 2; string expr = 3; string sql = 4; }
+        extend google.protobuf.FileOptions { Meta file_meta = 1088; }
+        extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
+        extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
+        extend google.protobuf.EnumOptions { Meta enum_meta = 1088; }
+        extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }""",
+    "confluent/type/decimal.proto": """
+        syntax = "proto3"; package confluent.type;
+        message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }""",
+    "confluent/type/variant.proto": """
+        syntax = "proto3"; package confluent.type; message Variant { bytes metadata = 1; bytes value = 2; }""",
+}
+PATHS: Final = {
+    "google.protobuf.": tuple(f"google/protobuf/{name}.proto" for name in _GOOGLE_PROTOBUF.split()),
+    "google.type.": tuple(f"google/type/{name}.proto" for name in _GOOGLE_TYPE.split()),
+    "confluent.": tuple(_CONFLUENT),
+}
+"""By the beginning of the names of their types."""
+
+
+@cache
+def built_in(path: str) -> File:
+    if path in _CONFLUENT:
+        return parse_proto(_CONFLUENT[path])
+    folder, _, name = path.rpartition("/")
+    if folder == "google/protobuf":
+        return read_file(import_module(f"google.protobuf.{name.removesuffix('.proto')}_pb2").DESCRIPTOR.serialized_pb)
+    return parse_proto(files("google.type").joinpath(name).read_text("utf-8"))

@@ -1,0 +1,299 @@
+"""Loads a file and the types that it uses into a private pool of the protobuf library, to read and write values.
+
+The registry accepts and stores files that protoc refuses, and the library is as strict as protoc. So the descriptors
+here have only what decides the bytes and the JSON of a value, and names that clash are changed.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from google.protobuf import descriptor_pb2
+from google.protobuf.descriptor import Descriptor
+from google.protobuf.descriptor_pool import DescriptorPool
+
+from klamm.schemas.parsed import InvalidSchemaError
+from klamm.schemas.protobuf.built_in import PATHS
+from klamm.schemas.protobuf.names import Found, Names, built_in_types, joined, top_names
+from klamm.schemas.protobuf.options import unescaped, without_quotes
+from klamm.schemas.protobuf.tree import (
+    MAP_KEYS,
+    MAX,
+    SCALARS,
+    Enum,
+    Extend,
+    Field,
+    File,
+    Group,
+    Message,
+    Range,
+    camel_case,
+    entry_of,
+)
+
+_Field: Final = descriptor_pb2.FieldDescriptorProto
+
+
+def messages(names: Names) -> dict[tuple[int, ...], Descriptor]:
+    """The messages of a file by their indexes. Raises InvalidSchemaError."""
+    loader, file = _Loader(names), names.file
+    try:
+        for item in (*names.others, names):
+            loader.load(item.file)
+        loader.load_for_any()
+        if not (file.messages or file.enums) and [item.kind for item in file.imports] == ["public"]:
+            file = names.imported(file.imports[0].path) or file  # Confluent's serializers count in that file
+            loader.load(file)
+        return dict(_indexed(loader.pool, file.messages, loader.package(file), ()))
+    except (TypeError, ValueError, KeyError) as error:
+        raise InvalidSchemaError(f"protobuf cannot load the schema: {error}") from None
+
+
+def _indexed(
+    pool: DescriptorPool, items: Sequence[Message], scope: str, path: tuple[int, ...]
+) -> Iterator[tuple[tuple[int, ...], Descriptor]]:
+    for index, message in enumerate(items):
+        name = joined(scope, message.name)
+        yield (*path, index), pool.FindMessageTypeByName(name)
+        yield from _indexed(pool, message.messages, name, (*path, index))
+
+
+class _Loader:
+    """Knows files by their identity: references can have the same name, or another one than their import."""
+
+    def __init__(self, names: Names) -> None:
+        self.pool = DescriptorPool()
+        self.root = names
+        self._names = {id(item.file): item for other in (*names.others, names) for item in other.others}
+        self._paths: dict[int, str] = {}
+        self._packages: dict[int, str] = {}
+        self.symbols: set[str] = set()
+        self.moved: dict[int, str] = {}
+        """The full names of enums that are not where their file has them."""
+        self.extensions: set[tuple[str, int]] = set()
+        self.has_any = False
+        for item in (names, *reversed(names.others)):
+            self.package(item.file)
+
+    def package(self, file: File) -> str:
+        """A file with a type that another one has, too, such as its later version, gets a package of its own."""
+        if id(file) not in self._packages:
+            package = file.package
+            if any(joined(package, name) in self.symbols for name in top_names(file)):
+                package = f"hidden{len(self._packages)}_.{package}".rstrip(".")
+            self._packages[id(file)] = package
+            self.symbols.update(joined(package, name) for name in top_names(file))
+        return self._packages[id(file)]
+
+    def load(self, file: File) -> str:
+        """Add a file after those that it uses, and return its name in the pool."""
+        if id(file) not in self._paths:
+            self._paths[id(file)] = path = f"{len(self._paths)}.proto"
+            names = self.root if file is self.root.file else self._names.get(id(file)) or Names(file, ())
+            proto = _Writer(self, file, names).file(path)
+            self.pool.AddSerializedFile(proto.SerializeToString())
+        return self._paths[id(file)]
+
+    def load_for_any(self) -> None:
+        """An Any can hold built-in types that no field has."""
+        for prefix in PATHS if self.has_any else ():
+            for name in built_in_types(prefix):
+                found = self.root.find(f".{name}", "")
+                if found is not None:
+                    self.load(found.file)
+
+    def unique(self, scope: str, name: str) -> str:
+        while joined(scope, name) in self.symbols:
+            name += "_"
+        self.symbols.add(joined(scope, name))
+        return name
+
+
+class _Writer:
+    """`scope` is a full name in the file, and `place` the same one in the pool."""
+
+    def __init__(self, loader: _Loader, file: File, names: Names) -> None:
+        self._loader, self._file, self._names = loader, file, names
+        self._is_proto3 = file.syntax == "proto3"
+        self._imports: dict[str, None] = {}
+
+    def file(self, path: str) -> descriptor_pb2.FileDescriptorProto:
+        file, package = self._file, self._loader.package(self._file)
+        proto = descriptor_pb2.FileDescriptorProto(name=path, syntax=file.syntax or "proto2")
+        if package:
+            proto.package = package
+        self._types(file, proto.message_type, proto.enum_type, package)
+        for message, target in zip(file.messages, proto.message_type, strict=False):
+            self._members(message, target, joined(file.package, message.name))
+        self._extends(file.extends, proto.extension, file.package)
+        proto.dependency.extend(name for name in self._imports if name != path)
+        return proto
+
+    def _place(self, full_name: str, file: File) -> str:
+        name = full_name.removeprefix(file.package).lstrip(".")
+        return joined(self._loader.package(file), name).rstrip(".")
+
+    def _types(self, owner: File | Message, messages: Any, enums: Any, place: str) -> None:
+        """Declare the types before any field, which needs to know where an enum is."""
+        inner = owner.messages if isinstance(owner, File) else owner.all_messages()
+        self._loader.symbols.update(joined(place, name) for name in (*top_names(owner), *(item.name for item in inner)))
+        for message in inner:
+            target = messages.add(name=message.name)
+            self._types(message, target.nested_type, target.enum_type, joined(place, message.name))
+        for enum in owner.enums:
+            values = self._values(enum)
+            names = {joined(place, name) for name in values}
+            if names & self._loader.symbols:  # values are siblings of their enum, so two enums can clash
+                holder = messages.add(name=self._loader.unique(place, enum.name))
+                target = holder.enum_type.add(name=enum.name + "_" * (enum.name in values))
+                self._loader.moved[id(enum)] = f"{joined(place, holder.name)}.{target.name}"
+            else:
+                target = enums.add(name=enum.name)
+                self._loader.symbols |= names
+            for name, number in values.items():
+                target.value.add(name=name, number=number)
+            if len(set(values.values())) < len(values):
+                target.options.allow_alias = True
+
+    def _values(self, enum: Enum) -> dict[str, int]:
+        values = {value.name: value.number for value in enum.values}
+        if self._is_proto3 or not values:
+            zero = next((name for name, number in values.items() if number == 0), f"UNKNOWN_ENUM_VALUE_{enum.name}_0")
+            return {zero: 0, **values}
+        return values
+
+    def _members(self, message: Message, target: descriptor_pb2.DescriptorProto, scope: str) -> None:
+        for inner, nested in zip(message.all_messages(), target.nested_type, strict=False):
+            self._members(inner, nested, f"{scope}.{inner.name}")
+        taken = {member.name.lower() if isinstance(member, Group) else member.name for member in message.members()}
+        members: list[Field | Group] = [*message.fields, *message.groups]
+        rows = [(member, self._field(member, target, scope)) for member in members]
+        for one_of in message.one_ofs:
+            members = [*one_of.fields, *one_of.groups]
+            fields = [self._field(member, target, scope) for member in members]
+            _one_of(target, one_of.name, [field for field in fields if field.label != _Field.LABEL_REPEATED], taken)
+        for member, field in rows:
+            if self._is_proto3 and member.label == "optional":
+                field.proto3_optional = True
+                _one_of(target, f"_{field.name}", [field], taken)
+        _json_names(target.field)
+        if message.is_map_entry():
+            target.options.map_entry = True
+        if not self._is_proto3:
+            for item in (item for ranges in message.extensions for item in ranges if isinstance(item, Range)):
+                target.extension_range.add(start=item.start, end=min(item.end, MAX) + 1)
+        self._extends(message.extends, target.extension, scope)
+
+    def _field(self, member: Field | Group, owner: Any, scope: str) -> descriptor_pb2.FieldDescriptorProto:
+        target: descriptor_pb2.FieldDescriptorProto = owner.field.add()
+        place = self._place(scope, self._file)
+        if isinstance(member, Group):
+            self._fill(Field(member.name.lower(), member.number, member.name, member.label), target, scope)
+            target.type = _Field.TYPE_MESSAGE if self._is_proto3 else _Field.TYPE_GROUP
+        elif member.type == "map":
+            self._fill(Field(member.name, member.number, "bytes", "repeated", options=member.options), target, scope)
+            entry = entry_of(member)
+            nested = owner.nested_type.add(name=self._loader.unique(place, entry.name))
+            for field in entry.fields:
+                self._fill(field, nested.field.add(), scope)
+            nested.options.map_entry = member.key in MAP_KEYS
+            target.type, target.type_name = _Field.TYPE_MESSAGE, f".{place}.{nested.name}"
+        else:
+            self._fill(member, target, scope)
+        return target
+
+    def _fill(self, field: Field, target: descriptor_pb2.FieldDescriptorProto, scope: str) -> None:
+        target.name, target.number = field.name, field.number
+        target.label = _Field.Label.Value(f"LABEL_{field.label or 'optional'}".upper())
+        found = None if field.type in SCALARS else self._find(field.type, scope)
+        if found is None:  # a stored file can name a type that does not exist, and bytes keep what a message has
+            target.type = _Field.Type.Value(f"TYPE_{field.type if field.type in SCALARS else 'bytes'}".upper())
+        elif isinstance(found.type, Enum) and self._is_proto3 and found.file.syntax != "proto3":
+            target.type = _Field.TYPE_INT32  # a field without presence cannot have a closed enum
+        else:
+            target.type = _Field.TYPE_ENUM if isinstance(found.type, Enum) else _Field.TYPE_MESSAGE
+            target.type_name = self._use(found)
+        given = {option.name: option.value for option in field.options}
+        is_number = target.type not in (_Field.TYPE_MESSAGE, _Field.TYPE_STRING, _Field.TYPE_BYTES)
+        if "packed" in given and field.label == "repeated" and is_number:
+            target.options.packed = given["packed"] == "true"
+        if "json_name" in given:
+            target.json_name = unescaped(given["json_name"])
+        if "default" in given and not self._is_proto3 and field.label != "repeated":
+            default = _default(given["default"], field.type, found)
+            if default is not None:
+                target.default_value = default
+
+    def _find(self, name: str, scope: str) -> Found | None:
+        found = self._names.find(name, scope)
+        if found is not None and found.name.startswith("google.protobuf.") and found.file is not self._file:
+            # A reference that replaces a built-in file does so for all files, as JSON depends on the names.
+            return self._loader.root.find_referenced(found.name) or found
+        return found
+
+    def _use(self, found: Found) -> str:
+        self._imports[self._loader.load(found.file)] = None
+        self._loader.has_any |= found.name == "google.protobuf.Any"
+        return "." + (self._loader.moved.get(id(found.type)) or self._place(found.name, found.file))
+
+    def _extends(self, extends: Sequence[Extend], targets: Any, scope: str) -> None:
+        """Custom options are left out: no value has them."""
+        for extend in () if self._is_proto3 else extends:
+            found = self._find(extend.name, scope)
+            if found is None or isinstance(found.type, Enum) or found.file.syntax == "proto3":
+                continue
+            if found.name.startswith("google.protobuf."):
+                continue
+            ranges = [item for items in found.type.extensions for item in items if isinstance(item, Range)]
+            for field in extend.fields:
+                key = self._use(found), field.number
+                is_allowed = field.type != "map" and any(item.start <= field.number <= item.end for item in ranges)
+                if is_allowed and key not in self._loader.extensions:
+                    self._loader.extensions.add(key)
+                    target = targets.add(extendee=key[0])
+                    self._fill(field, target, scope)
+                    target.name = self._loader.unique(self._place(scope, self._file), field.name)
+                    target.ClearField("json_name")
+                    if field.label == "required":
+                        target.label = _Field.LABEL_OPTIONAL
+
+
+def _one_of(target: Any, name: str, fields: Sequence[descriptor_pb2.FieldDescriptorProto], taken: set[str]) -> None:
+    while name in taken:
+        name += "_"
+    taken.add(name)
+    for field in fields:
+        field.oneof_index, field.label = len(target.oneof_decl), _Field.LABEL_OPTIONAL
+    if fields:
+        target.oneof_decl.add(name=name)
+
+
+def _json_names(fields: Sequence[descriptor_pb2.FieldDescriptorProto]) -> None:
+    """A field keeps its own name in JSON if another field has its JSON name."""
+    taken = {field.name for field in fields}
+    for field in fields:
+        name = field.json_name or camel_case(field.name)
+        field.json_name = field.name if name in taken or not name else name
+        taken.add(name)
+
+
+def _default(value: str, kind: str, found: Found | None) -> str | None:
+    """A default as a descriptor has it; None if it does not fit the type."""
+    word = without_quotes(value)
+    if found is not None:
+        return word if isinstance(found.type, Enum) and any(item.name == word for item in found.type.values) else None
+    if kind in ("string", "bytes"):
+        return unescaped(value) if kind == "string" else word
+    if kind == "bool":
+        return word if word in ("true", "false") else None
+    try:
+        if kind in ("float", "double") and "x" not in word.lower():
+            return repr(float(word if word.endswith("inf") else word.rstrip("fF")))
+        number = int(word, 8 if re.fullmatch(r"[-+]?0\d+", word) else 0)
+    except ValueError:
+        return None
+    bits = 32 if kind.endswith("32") else 64
+    low = 0 if kind.startswith(("u", "fixed")) else -(1 << bits - 1)
+    return str(number) if kind in SCALARS and low <= number < low + (1 << bits) else None
