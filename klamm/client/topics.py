@@ -26,6 +26,7 @@ from klamm.kproto.messages.delete_records import DeleteRecordsRequest
 from klamm.kproto.messages.delete_topics import DeleteTopicsRequest
 from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest
 from klamm.kproto.messages.describe_topic_partitions import DescribeTopicPartitionsRequest
+from klamm.kproto.messages.list_partition_reassignments import ListPartitionReassignmentsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.request import TopicPartition
 from klamm.kproto.uuids import uuid_text
@@ -114,6 +115,18 @@ def add_config(topics: Iterable[Topic]) -> Operation[None]:
     by_name = {topic.name: topic for topic in topics}
     for name, settings in (yield from describe_configs(TOPIC, by_name)).items():
         by_name[name].config = {row.name: row.value for row in settings if row.config_source == TOPIC_SOURCE}
+
+
+def list_reassignments() -> Operation[dict[TopicPartition, tuple[list[int], list[int]]]]:
+    """The partitions that are moving, with the replicas that are added and removed."""
+    request = ListPartitionReassignmentsRequest(timeout_ms=TIMEOUT_MS)
+    (response,) = yield from send_to_controller(request, lambda response: [response])
+    check(response)
+    return {
+        (topic.name, row.partition_index): (list(row.adding_replicas), list(row.removing_replicas))
+        for topic in response.topics
+        for row in topic.partitions
+    }
 
 
 def log_sizes(broker_id: int) -> Operation[dict[TopicPartition, int]]:

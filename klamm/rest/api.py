@@ -10,7 +10,7 @@ from klamm.http.json_body import json_body
 from klamm.http.message import Response
 from klamm.http.routes import InvalidPathError, Routes
 from klamm.kproto.errors import KafkaError
-from klamm.rest import reading, v2, v3_groups, v3_records, v3_topics
+from klamm.rest import reading, v2, v3_acls, v3_configs, v3_groups, v3_records, v3_topics
 from klamm.rest.call import Call
 from klamm.rest.errors import RestError, from_kafka
 from klamm.schemas.json_text import compact_json
@@ -26,8 +26,10 @@ Operation = Callable[[Call], "Work[Any]"]
 """Returns the tree of the response, or a status with it, or the whole response."""
 
 _JSON: Final = "application/json"
+_CLUSTER: Final = "/v3/clusters/{cluster}"
 _TOPIC: Final = "/v3/clusters/{cluster}/topics/{topic}"
 _GROUP: Final = "/v3/clusters/{cluster}/consumer-groups/{group}"
+_CONFIGS: Final = (f"{_TOPIC}/configs", f"{_CLUSTER}/brokers/{{broker}}/configs", f"{_CLUSTER}/broker-configs")
 _OPERATIONS: Final[tuple[tuple[str, str, Operation], ...]] = (
     ("GET", "/topics", v2.topics),
     ("GET", "/topics/{topic}", v2.topic),
@@ -49,15 +51,26 @@ _OPERATIONS: Final[tuple[tuple[str, str, Operation], ...]] = (
     ("GET", f"{_TOPIC}/partitions", v3_topics.partitions),
     ("GET", f"{_TOPIC}/partitions/{{partition}}", v3_topics.partition),
     ("GET", f"{_TOPIC}/partitions/{{partition}}/replicas", v3_topics.replicas),
-    ("GET", f"{_TOPIC}/configs", v3_topics.configs),
-    ("POST", f"{_TOPIC}/configs:alter", v3_topics.alter_configs),
-    ("GET", f"{_TOPIC}/configs/{{name}}", v3_topics.config),
-    ("PUT", f"{_TOPIC}/configs/{{name}}", v3_topics.set_config),
-    ("DELETE", f"{_TOPIC}/configs/{{name}}", v3_topics.reset_config),
+    ("GET", f"{_TOPIC}/partitions/{{partition}}/replicas/{{broker}}", v3_topics.replica),
+    ("GET", f"{_CLUSTER}/brokers/{{broker}}/partition-replicas", v3_topics.broker_replicas),
+    ("GET", f"{_CLUSTER}/topics/-/partitions/-/reassignment", v3_topics.reassignments),
+    ("GET", f"{_TOPIC}/partitions/-/reassignment", v3_topics.reassignments),
+    ("GET", f"{_TOPIC}/partitions/{{partition}}/reassignment", v3_topics.reassignment),
+    *(("GET", path, v3_configs.configs) for path in _CONFIGS),
+    *(("POST", f"{path}:alter", v3_configs.alter_configs) for path in _CONFIGS),
+    *(("GET", f"{path}/{{name}}", v3_configs.config) for path in _CONFIGS),
+    *(("PUT", f"{path}/{{name}}", v3_configs.set_config) for path in _CONFIGS),
+    *(("DELETE", f"{path}/{{name}}", v3_configs.reset_config) for path in _CONFIGS),
+    ("GET", f"{_CLUSTER}/acls", v3_acls.search),
+    ("POST", f"{_CLUSTER}/acls", v3_acls.create),
+    ("DELETE", f"{_CLUSTER}/acls", v3_acls.delete),
     ("POST", f"{_TOPIC}/records", v3_records.append),
     ("GET", "/v3/clusters/{cluster}/consumer-groups", v3_groups.groups),
     ("GET", _GROUP, v3_groups.group),
     ("GET", f"{_GROUP}/consumers", v3_groups.consumers),
+    ("GET", f"{_GROUP}/consumers/{{consumer}}", v3_groups.consumer),
+    ("GET", f"{_GROUP}/consumers/{{consumer}}/assignments", v3_groups.assignments),
+    ("GET", f"{_GROUP}/consumers/{{consumer}}/assignments/{{topic}}/partitions/{{partition}}", v3_groups.assignment),
     ("GET", f"{_GROUP}/lag-summary", v3_groups.lag_summary),
     ("GET", f"{_GROUP}/lags", v3_groups.lags),
     ("GET", f"{_GROUP}/lags/{{topic}}/partitions/{{partition}}", v3_groups.lag),
@@ -87,7 +100,9 @@ class RestApi:
         if found.handler is None:
             allowed = ", ".join(found.methods)
             message = f"HTTP 405 Method Not Allowed: {request.path} supports {allowed}"
-            return _failed(RestError(405, message), content_type)._replace(headers=[("Allow", allowed)])
+            return _failed(RestError(405, message), content_type)._replace(
+                headers=[("Allow", allowed.replace("GET", "GET, HEAD"))]
+            )
         call = Call(request, found.names, self._cluster.for_user(request), self._schemas)
         return self._steps.begin(_respond(found.handler, call, content_type))
 

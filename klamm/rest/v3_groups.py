@@ -9,15 +9,13 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.rest.call import Call
 from klamm.rest.errors import RestError
-from klamm.rest.v3_resources import Links
+from klamm.rest.v3_resources import Links, rows_of
 from klamm.rest.values import Json
-from klamm.runtime.steps import in_parts
 
 if TYPE_CHECKING:
     from klamm.runtime.steps import Work
 
 _TYPES: Final = (CONSUMER, CLASSIC)
-_LAGS_PER_STEP: Final = 100
 _STATES: Final = {
     "PreparingRebalance": "PREPARING_REBALANCE",
     "CompletingRebalance": "COMPLETING_REBALANCE",
@@ -94,26 +92,67 @@ def _row(links: Links, group: Group) -> Json:
 
 def consumers(call: Call) -> Work[Json]:
     links, found = Links(call), (yield from _group(call))
-    path, rows = ("consumer-groups", found.group_id, "consumers"), []
-    for member in found.members:
-        fields = {
-            "consumer_group_id": found.group_id,
-            "consumer_id": member.member_id,
-            "instance_id": member.instance_id,
-            "client_id": member.client_id,
-            "assignments": links.related(*path, member.member_id, "assignments"),
-        }
-        name = f"/consumer-group={found.group_id}/consumer={member.member_id}"
-        rows.append(links.resource("KafkaConsumer", (*path, member.member_id), name, fields))
-    return links.listing("KafkaConsumerList", path, rows)
+    rows = yield from rows_of(found.members, lambda member: _consumer(links, found.group_id, member))
+    return links.listing("KafkaConsumerList", ("consumer-groups", found.group_id, "consumers"), rows)
+
+
+def consumer(call: Call) -> Work[Json]:
+    links = Links(call)
+    return _consumer(links, call.path["group"], (yield from _member(call)))
+
+
+def _member(call: Call) -> Work[Member]:
+    """The consumer in the path. Raises RestError."""
+    for member in (yield from _group(call)).members:
+        if member.member_id == call.path["consumer"]:
+            return member
+    raise RestError(404, f"Consumer {call.path['consumer']} could not be found in group {call.path['group']}.")
+
+
+def _consumer(links: Links, group_id: str, member: Member) -> Json:
+    path = ("consumer-groups", group_id, "consumers", member.member_id)
+    fields = {
+        "consumer_group_id": group_id,
+        "consumer_id": member.member_id,
+        "instance_id": member.instance_id,
+        "client_id": member.client_id,
+        "assignments": links.related(*path, "assignments"),
+    }
+    return links.resource("KafkaConsumer", path, f"/consumer-group={group_id}/consumer={member.member_id}", fields)
+
+
+def assignments(call: Call) -> Work[Json]:
+    links, group_id, member = Links(call), call.path["group"], (yield from _member(call))
+    rows = yield from rows_of(member.partitions, lambda each: _assignment(links, group_id, member.member_id, *each))
+    path = ("consumer-groups", group_id, "consumers", member.member_id, "assignments")
+    return links.listing("KafkaConsumerAssignmentList", path, rows)
+
+
+def assignment(call: Call) -> Work[Json]:
+    links, member = Links(call), (yield from _member(call))
+    topic, index = call.path["topic"], call.number("partition")
+    if (topic, index) not in member.partitions:
+        raise RestError(404, f"{topic}-{index} is not assigned to consumer {member.member_id}.")
+    return _assignment(links, call.path["group"], member.member_id, topic, index)
+
+
+def _assignment(links: Links, group_id: str, member_id: str, topic: str, index: int) -> Json:
+    fields = {
+        "consumer_group_id": group_id,
+        "consumer_id": member_id,
+        "topic_name": topic,
+        "partition_id": index,
+        "partition": links.related("topics", topic, "partitions", index),
+        "lag": links.related("consumer-groups", group_id, "lags", topic, "partitions", index),
+    }
+    path = ("consumer-groups", group_id, "consumers", member_id, "assignments", topic, "partitions", index)
+    name = f"/consumer-group={group_id}/consumer={member_id}/assignment={topic}/partition={index}"
+    return links.resource("KafkaConsumerAssignment", path, name, fields)
 
 
 def lags(call: Call) -> Work[Json]:
     links, found = Links(call), (yield from _group(call))
-    rows: list[Json] = []
-    for part in in_parts((yield from _lags(call, found)), _LAGS_PER_STEP):
-        rows += [_lag(links, found.group_id, lag) for lag in part]
-        yield
+    rows = yield from rows_of((yield from _lags(call, found)), lambda lag: _lag(links, found.group_id, lag))
     return links.listing("KafkaConsumerLagList", ("consumer-groups", found.group_id, "lags"), rows)
 
 

@@ -2,13 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Any
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import quote
 
 from klamm.rest.call import Call
 from klamm.rest.errors import RestError
 from klamm.rest.values import Json
+from klamm.runtime.steps import in_parts
+
+if TYPE_CHECKING:
+    from klamm.metadata.image.cluster import BrokerRegistration
+    from klamm.metadata.image.topics import TopicImage
+    from klamm.runtime.steps import Work
+
+T = TypeVar("T")
+
+_ROWS_PER_STEP: Final = 100
 
 
 class Links:
@@ -34,3 +44,28 @@ class Links:
 
     def listing(self, kind: str, path: Iterable[object], rows: list[Any]) -> Json:
         return {"kind": kind, "metadata": {"self": self.url(*path), "next": None}, "data": rows}
+
+
+def rows_of(items: Iterable[T], row: Callable[[T], Json]) -> Work[list[Json]]:
+    """The rows of a list, made in steps."""
+    rows: list[Json] = []
+    for part in in_parts(items, _ROWS_PER_STEP):
+        rows += map(row, part)
+        yield
+    return rows
+
+
+def existing_topic(call: Call) -> TopicImage:
+    """The topic in the path. Raises RestError, with another code than version 2."""
+    found = call.find_topic()
+    if found is None:
+        raise RestError(40403, "This server does not host this topic-partition.")
+    return found
+
+
+def existing_broker(call: Call) -> BrokerRegistration:
+    """The broker in the path. Raises RestError."""
+    found = call.cluster.image.cluster.brokers.get(call.number("broker"))
+    if found is None:
+        raise RestError(404, f"Broker {call.number('broker')} cannot be found.")
+    return found

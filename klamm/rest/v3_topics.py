@@ -1,17 +1,17 @@
-"""Version 3 of the API: clusters, brokers, topics, partitions and settings."""
+"""Version 3 of the API: clusters, brokers, topics, partitions and replicas."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from klamm.client import configs as settings
 from klamm.client import topics as operations
-from klamm.client.configs import SOURCES, TOPIC_SOURCE, Setting
 from klamm.http.message import Response
 from klamm.rest.call import Call
-from klamm.rest.errors import BAD_REQUEST, RestError, partition_not_found
-from klamm.rest.v3_resources import Links
+from klamm.rest.errors import RestError, partition_not_found
+from klamm.rest.v3_configs import setting_text
+from klamm.rest.v3_resources import Links, existing_broker, existing_topic, rows_of
 from klamm.rest.values import Json, as_object, optional
+from klamm.runtime.steps import Pace
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
 if TYPE_CHECKING:
@@ -40,6 +40,8 @@ def cluster(call: Call) -> Work[Json]:
 
 def _cluster(call: Call, links: Links) -> Json:
     controller = call.cluster.broker.metadata.controller_id
+    if controller not in call.cluster.image.cluster.brokers:  # Kafka's metadata then names a broker, too
+        controller = call.cluster.broker.node_id
     fields = {
         "controller": links.related("brokers", controller),
         "acls": links.related("acls"),
@@ -61,11 +63,7 @@ def brokers(call: Call) -> Work[Json]:
 
 def broker(call: Call) -> Work[Json]:
     yield
-    links, broker_id = Links(call), call.number("broker")
-    found = call.cluster.image.cluster.brokers.get(broker_id)
-    if found is None:
-        raise RestError(404, f"Broker {broker_id} cannot be found.")
-    return _broker(links, found)
+    return _broker(Links(call), existing_broker(call))
 
 
 def _broker(links: Links, found: BrokerRegistration) -> Json:
@@ -86,25 +84,13 @@ def _broker(links: Links, found: BrokerRegistration) -> Json:
 
 def topics(call: Call) -> Work[Json]:
     links, found = Links(call), call.cluster.image.topics.by_name
-    rows = []
-    for number, name in enumerate(sorted(found)):
-        rows.append(_topic(links, found[name]))
-        if number % 100 == 99:
-            yield
+    rows = yield from rows_of(sorted(found), lambda name: _topic(links, found[name]))
     return links.listing("KafkaTopicList", ("topics",), rows)
 
 
 def topic(call: Call) -> Work[Json]:
     yield
-    return _topic(Links(call), _existing(call))
-
-
-def _existing(call: Call) -> TopicImage:
-    """The topic in the path. Raises RestError, with another code than version 2."""
-    found = call.find_topic()
-    if found is None:
-        raise RestError(40403, "This server does not host this topic-partition.")
-    return found
+    return _topic(Links(call), existing_topic(call))
 
 
 def _topic(links: Links, found: TopicImage) -> Json:
@@ -135,8 +121,7 @@ def create_topic(call: Call) -> Work[tuple[int, Json]]:
     configs = []
     for number, row in enumerate(optional(body, "configs", list, "a list") or ()):
         entry = as_object(row, f"configs[{number}]")
-        value = entry.get("value")
-        configs.append((str(entry.get("name")), value if value is None else _text(value)))
+        configs.append((str(entry.get("name")), setting_text(entry.get("value"))))
     count = optional(body, "partitions_count", int, "a number")
     replicas = optional(body, "replication_factor", int, "a number")
     is_checked_only = bool(optional(body, "validate_only", bool, "true or false"))
@@ -162,24 +147,19 @@ def _assignments(body: Json) -> list[tuple[int, list[int]]]:
     return rows
 
 
-def _text(value: Any) -> str:
-    """The text of a setting. Programs also send numbers and booleans."""
-    return str(value).lower() if isinstance(value, bool) else str(value)
-
-
 def update_topic(call: Call) -> Work[Json]:
     """Add partitions."""
-    links, found = Links(call), _existing(call)
+    links, found = Links(call), existing_topic(call)
     count = optional(call.body(), "partitions_count", int, "a number")
     if count is None:
         raise RestError(400, "Bad Request: partitions_count is required")
     yield from call.cluster.run(operations.add_partitions(found.name, count))
-    return _topic(links, _existing(call)) | {"partitions_count": count}
+    return _topic(links, existing_topic(call)) | {"partitions_count": count}
 
 
 def delete_topic(call: Call) -> Work[Response]:
     Links(call)
-    yield from call.cluster.run(operations.delete_topics([_existing(call).name]))
+    yield from call.cluster.run(operations.delete_topics([existing_topic(call).name]))
     return _NO_CONTENT
 
 
@@ -187,17 +167,14 @@ def delete_topic(call: Call) -> Work[Response]:
 
 
 def partitions(call: Call) -> Work[Json]:
-    links, found = Links(call), _existing(call)
-    rows = []
-    for number, index in enumerate(sorted(found.partitions)):
-        rows.append(_partition(links, found.name, index, found.partitions[index]))
-        if number % 100 == 99:
-            yield
+    links, found = Links(call), existing_topic(call)
+    indexes = sorted(found.partitions)
+    rows = yield from rows_of(indexes, lambda index: _partition(links, found.name, index, found.partitions[index]))
     return links.listing("KafkaPartitionList", ("topics", found.name, "partitions"), rows)
 
 
 def _registration(call: Call) -> tuple[str, int, PartitionRegistration]:
-    found, index = _existing(call), call.number("partition")
+    found, index = existing_topic(call), call.number("partition")
     if index not in found.partitions:
         raise partition_not_found()
     return found.name, index, found.partitions[index]
@@ -220,90 +197,74 @@ def _partition(links: Links, name: str, index: int, registration: PartitionRegis
     return links.resource("KafkaPartition", path, f"/topic={name}/partition={index}", fields)
 
 
+# -- replicas
+
+
 def replicas(call: Call) -> Work[Json]:
     yield
     links, (name, index, found) = Links(call), _registration(call)
-    path = ("topics", name, "partitions", index, "replicas")
-    rows = []
-    for replica in found.replicas:
-        fields = {
-            "topic_name": name,
-            "partition_id": index,
-            "broker_id": replica,
-            "is_leader": replica == found.leader,
-            "is_in_sync": replica in found.isr,
-            "broker": links.related("brokers", replica),
-        }
-        resource_name = f"/topic={name}/partition={index}/replica={replica}"
-        rows.append(links.resource("KafkaReplica", (*path, replica), resource_name, fields))
-    return links.listing("KafkaReplicaList", path, rows)
+    rows = [_replica(links, name, index, found, broker_id) for broker_id in found.replicas]
+    return links.listing("KafkaReplicaList", ("topics", name, "partitions", index, "replicas"), rows)
 
 
-# -- settings
+def replica(call: Call) -> Work[Json]:
+    yield
+    links, (name, index, found), broker_id = Links(call), _registration(call), call.number("broker")
+    if broker_id not in found.replicas:
+        raise RestError(404, f"Broker {broker_id} has no replica of {name}-{index}.")
+    return _replica(links, name, index, found, broker_id)
 
 
-def configs(call: Call) -> Work[Json]:
-    links, name = Links(call), _existing(call).name
-    found = yield from call.configs(name)
-    rows = [_config(links, name, row) for row in found]
-    return links.listing("KafkaTopicConfigList", ("topics", name, "configs"), rows)
+def broker_replicas(call: Call) -> Work[Json]:
+    links, broker_id, known = Links(call), existing_broker(call).broker_id, call.cluster.image.topics.by_name
+    rows, pace = [], Pace(100)
+    for name in sorted(known):
+        for index, found in sorted(known[name].partitions.items()):
+            if broker_id in found.replicas:
+                rows.append(_replica(links, name, index, found, broker_id))
+            if pace.is_over():
+                yield
+    return links.listing("KafkaReplicaList", ("brokers", broker_id, "partition-replicas"), rows)
 
 
-def config(call: Call) -> Work[Json]:
-    links, name = Links(call), _existing(call).name
-    for row in (yield from call.configs(name)):
-        if row.name == call.path["name"]:
-            return _config(links, name, row)
-    raise RestError(404, f"Config {call.path['name']} cannot be found for topic {name}.")
-
-
-def _config(links: Links, topic_name: str, row: Setting) -> Json:
-    path = ("topics", topic_name, "configs", row.name)
+def _replica(links: Links, name: str, index: int, registration: PartitionRegistration, broker_id: int) -> Json:
     fields = {
-        "topic_name": topic_name,
-        "name": row.name,
-        "value": row.value,
-        "is_default": row.config_source != TOPIC_SOURCE,
-        "is_read_only": row.read_only,
-        "is_sensitive": row.is_sensitive,
-        "source": SOURCES.get(row.config_source, "UNKNOWN"),
-        "synonyms": [
-            {"name": each.name, "value": each.value, "source": SOURCES.get(each.source, "UNKNOWN")}
-            for each in row.synonyms
-        ],
+        "topic_name": name,
+        "partition_id": index,
+        "broker_id": broker_id,
+        "is_leader": broker_id == registration.leader,
+        "is_in_sync": broker_id in registration.isr,
+        "broker": links.related("brokers", broker_id),
     }
-    return links.resource("KafkaTopicConfig", path, f"/topic={topic_name}/config={row.name}", fields)
+    path = ("topics", name, "partitions", index, "replicas", broker_id)
+    return links.resource("KafkaReplica", path, f"/topic={name}/partition={index}/replica={broker_id}", fields)
 
 
-def set_config(call: Call) -> Work[Response]:
-    body = call.body()
-    if "value" not in body:
-        raise RestError(400, "Bad Request: value is required")
-    return (yield from _alter(call, [(call.path["name"], None if body["value"] is None else _text(body["value"]))]))
+def reassignments(call: Call) -> Work[Json]:
+    """Those of the topic in the path, or of all."""
+    links, name = Links(call), existing_topic(call).name if "topic" in call.path else None
+    moving = yield from call.cluster.run(operations.list_reassignments())
+    chosen = sorted(each for each in moving if name in (None, each[0]))
+    rows = yield from rows_of(chosen, lambda each: _reassignment(links, *each, *moving[each]))
+    return links.listing("KafkaReassignmentList", ("topics", name or "-", "partitions", "-", "reassignment"), rows)
 
 
-def reset_config(call: Call) -> Work[Response]:
-    return (yield from _alter(call, [(call.path["name"], None)]))
+def reassignment(call: Call) -> Work[Json]:
+    links, (name, index, _) = Links(call), _registration(call)
+    moving = yield from call.cluster.run(operations.list_reassignments())
+    if (name, index) not in moving:
+        raise RestError(404, f"No reassignment of {name}-{index} is in progress.")
+    return _reassignment(links, name, index, *moving[name, index])
 
 
-def alter_configs(call: Call) -> Work[Response]:
-    """Several settings: all or none."""
-    body, changes = call.body(), []
-    for number, row in enumerate(optional(body, "data", list, "a list") or ()):
-        entry = as_object(row, f"data[{number}]")
-        operation, value = str(entry.get("operation") or "SET").upper(), entry.get("value")
-        if operation not in ("SET", "DELETE") or not entry.get("name"):
-            raise RestError(400, f"Bad Request: data[{number}] needs a name, and the operation SET or DELETE")
-        if operation == "SET" and value is None:
-            raise RestError(BAD_REQUEST, f"data[{number}] sets {entry['name']} without a value")
-        changes.append((str(entry["name"]), _text(value) if operation == "SET" else None))
-    if not changes:
-        raise RestError(400, "Bad Request: data must list the settings to change")
-    return (yield from _alter(call, changes, bool(optional(body, "validate_only", bool, "true or false"))))
-
-
-def _alter(call: Call, changes: list[tuple[str, str | None]], is_checked_only: bool = False) -> Work[Response]:
-    Links(call)
-    name = _existing(call).name
-    yield from call.cluster.run(settings.alter_configs(settings.TOPIC, name, changes, validate_only=is_checked_only))
-    return _NO_CONTENT
+def _reassignment(links: Links, name: str, index: int, adding: list[int], removing: list[int]) -> Json:
+    path = ("topics", name, "partitions", index)
+    fields = {
+        "topic_name": name,
+        "partition_id": index,
+        "adding_replicas": adding,
+        "removing_replicas": removing,
+        "replicas": links.related(*path, "replicas"),
+    }
+    resource_name = f"/topic={name}/partition={index}/reassignment"
+    return links.resource("KafkaReassignment", (*path, "reassignment"), resource_name, fields)
