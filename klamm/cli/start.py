@@ -115,6 +115,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help=f"the directory for the certificates of --secure (default: ./{DEFAULT_SECURE_DIR})",
     )
     _add_test_arguments(parser)
+    _add_service_arguments(parser)
+    _add_process_arguments(parser)
+
+
+def _add_service_arguments(parser: argparse.ArgumentParser) -> None:
     services = parser.add_argument_group(
         "HTTP services",
         "each with an optional port (0: a free port); with --brokers: one for each broker, on consecutive ports",
@@ -125,7 +130,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     services.add_argument(
         "--console-remote", action="store_true", default=None, help="serve the console to other machines, too"
     )
-    _add_process_arguments(parser)
+    services.add_argument(
+        "--http-origin",
+        dest="http_origins",
+        metavar="ORIGIN",
+        action="append",
+        help="allow the pages of another web site (CORS), such as http://localhost:3000; can be repeated",
+    )
+    services.add_argument(
+        "--http-host",
+        dest="http_hosts",
+        metavar="NAME",
+        action="append",
+        help="serve browsers under this host name, such as that of a container or a reverse proxy; can be repeated",
+    )
 
 
 def _add_test_arguments(parser: argparse.ArgumentParser) -> None:

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import ipaddress
 import json
-from collections.abc import Collection
 from typing import TYPE_CHECKING, Final
 
 from klamm.http.message import Response
+from klamm.http.other_sites import HOST_HINT, Sites, is_loopback, name_of
 
 if TYPE_CHECKING:
     from klamm.http.message import Handler, Request
@@ -35,13 +34,14 @@ class Guard:
     """A step of the HTTP server.
 
     A page of another site can send requests to this machine, also under a name of its own that leads here (DNS
-    rebinding). So the name must be an address, `localhost`, or one of `names`, and the origin must be the console.
+    rebinding). So the name must be an address, `localhost`, or a host of `sites`, and the origin must be the console
+    or one of `sites`.
     """
 
-    def __init__(self, names: Collection[str], *, is_remote: bool) -> None:
-        """`is_remote`: whether other machines are served."""
-        self._names = frozenset(name.lower() for name in names)
-        self._is_remote = is_remote
+    def __init__(self, sites: Sites, *, is_remote: bool, machine: str = "") -> None:
+        """`is_remote`: whether other machines are served. They can also use `machine`, the name of this one."""
+        self._sites, self._is_remote = sites, is_remote
+        self._machine = machine.lower() if is_remote and machine else None
 
     def __call__(self, request: Request, following: Handler) -> Response | Reply[Response]:
         reason = self._refusal(request)
@@ -51,42 +51,17 @@ class Guard:
         headers, host = request.headers, request.headers.get("host", "").lower()
         if not self._is_remote and not is_loopback(request.peer):
             return 403, "the console serves this machine alone; klamm start --console-remote opens it to others"
-        if not self._is_known(_name_of(host)):
-            return 403, f"the console is not available as {host!r}: use its IP address or localhost"
-        origin = headers.get("origin")
-        if origin is not None and origin.lower() not in (f"http://{host}", f"https://{host}"):
-            return 403, "this request comes from another web site"
+        if name_of(host) != self._machine and not self._sites.is_known(name_of(host)):
+            return 403, f"the console is not available as {host!r}: use its IP address or localhost; {HOST_HINT}"
+        if (reason := self._sites.origin_refusal(request)) is not None:
+            return 403, reason
         is_page = request.method in ("GET", "HEAD") and not request.path.startswith("/api/")
-        if headers.get("sec-fetch-site", "none") not in ("none", "same-origin") and not is_page:
-            return 403, "this request comes from another web site"
+        is_from_outside = headers.get("sec-fetch-site", "none") not in ("none", "same-origin")
+        if is_from_outside and not is_page and not self._sites.is_invited(request):
+            return 403, "this request comes from another web site; klamm start --http-origin allows an origin"
         if request.method in ("GET", "HEAD"):
             return None
         body_type = headers.get("content-type", "").partition(";")[0].strip().lower()
         if body_type != JSON_TYPE:
             return 415, f"changes must have the content type {JSON_TYPE}"
         return None
-
-    def _is_known(self, name: str) -> bool:
-        return name in self._names or name == "localhost" or name.endswith(".localhost") or _address(name) is not None
-
-
-def _name_of(host: str) -> str:
-    """A host without its port and brackets."""
-    if host.startswith("["):
-        return host[1:].partition("]")[0]
-    return host.partition(":")[0]
-
-
-def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
-    try:
-        return ipaddress.ip_address(text.partition("%")[0])
-    except ValueError:
-        return None
-
-
-def is_loopback(peer: str) -> bool:
-    """Whether a client is on this machine."""
-    address = _address(peer)
-    if isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped is not None:
-        address = address.ipv4_mapped
-    return address is not None and address.is_loopback

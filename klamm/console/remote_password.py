@@ -7,7 +7,8 @@ import hmac
 from base64 import b64decode
 from typing import TYPE_CHECKING, Final
 
-from klamm.console.guard import error_response, is_loopback
+from klamm.console.guard import error_response
+from klamm.http.other_sites import is_loopback
 
 if TYPE_CHECKING:
     from klamm.http.message import Handler, Request, Response
@@ -25,7 +26,9 @@ class RemotePassword:
     def __call__(self, request: Request, following: Handler) -> Response | Reply[Response]:
         if is_loopback(request.peer) or hmac.compare_digest(_credentials(request), self._expected):
             return following(request)
-        refusal = error_response(401, f"the user is {USER}; the broker has printed the password at its start")
+        refusal = error_response(
+            401, f"the user is {USER}; the password is in KLAMM_CONSOLE_PASSWORD, or was printed at the start"
+        )
         return refusal._replace(headers=[*refusal.headers, ("WWW-Authenticate", 'Basic realm="klamm console"')])
 
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 import logging
 import socket
 import sys
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
-from klamm.console.guard import Guard, for_registry, is_loopback
+from klamm.console.guard import Guard, for_registry
 from klamm.console.peers import Peers
 from klamm.console.remote_password import USER, RemotePassword
 from klamm.http.message import pipeline
+from klamm.http.other_sites import Sites, is_loopback
 from klamm.kproto.uuids import uuid_text
 from klamm.server.http_services import HttpService
 from klamm.server.security.permissions import Operation, Resource, ResourceType
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from klamm.console.api import ConsoleApi
-    from klamm.http.message import Request, Response
+    from klamm.http.message import Request, Response, Step
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.runtime.network import Network
     from klamm.runtime.reply import Reply
@@ -29,16 +30,20 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
+PASSWORD_VARIABLE: Final = "KLAMM_CONSOLE_PASSWORD"
+
 
 class ConsoleService(HttpService):
     """`registry`: the Schema Registry, if it runs. `others`: the consoles of other brokers, by id.
 
     `is_remote`: whether other machines are served. `asks_users`: whether the port knows who its clients are.
-    `own_headers`: those that identify this node to other brokers.
+    `own_headers`: those that identify this node to other brokers. `password`: that for other machines, if the port
+    has no users; by default a new one.
     """
 
     title = "console"
     paths = frozenset({"console", "api"})
+    start_page = "console/"
 
     def __init__(
         self,
@@ -47,7 +52,9 @@ class ConsoleService(HttpService):
         registry: HttpService | None = None,
         others: Mapping[int, Address] | None = None,
         *,
+        sites: Sites,
         is_remote: bool = False,
+        password: str = "",
         asks_users: bool = False,
         own_headers: Mapping[str, str] | None = None,
     ) -> None:
@@ -64,10 +71,15 @@ class ConsoleService(HttpService):
 
         self._new_api = new_api
         self._is_remote, self._host = is_remote, broker.config.listeners.broker[0].host
-        self._password = uuid_text(broker.entropy.uuid()) if is_remote and not asks_users else ""
-        self._steps = [] if not self._password else [RemotePassword(self._password)]
-        self._guard = Guard([socket.gethostname()] if is_remote else [], is_remote=is_remote)
-        self._handler = pipeline([self._guard, *self._steps], self._serve)
+        steps: list[Step] = [Guard(sites, is_remote=is_remote, machine=socket.gethostname() if is_remote else "")]
+        self._new_password = ""
+        if is_remote and not asks_users:
+            self._new_password = "" if password else uuid_text(broker.entropy.uuid())
+            steps.append(RemotePassword(password or self._new_password))
+        elif password:
+            reason = "the console asks for a user of the broker" if is_remote else "it requires --console-remote"
+            log.warning("%s is ignored: %s", PASSWORD_VARIABLE, reason)
+        self._handler = pipeline(steps, self._serve)
 
     def needs(self, request: Request) -> Sequence[tuple[Operation, Resource]]:
         """Also the rights of the Schema Registry. An export is refused before it begins: it has no place for errors."""
@@ -84,8 +96,8 @@ class ConsoleService(HttpService):
     def on_listening(self, address: Address) -> None:
         if self._is_remote and (self._host == "localhost" or is_loopback(self._host)):
             log.warning("the console listens on %s only; --host 0.0.0.0 opens the node to other machines", self._host)
-        if self._password:  # not in the log: that is often kept, and shown to others
-            print(f"console for other machines: user {USER}, password {self._password}", file=sys.stderr, flush=True)
+        if password := self._new_password:  # not in the log: that is often kept, and shown to others
+            print(f"console for other machines: user {USER}, password {password}", file=sys.stderr, flush=True)
 
     def _serve(self, request: Request) -> Response | Reply[Response]:
         if self._api is None:

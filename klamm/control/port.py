@@ -17,7 +17,7 @@ from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.records import Record
 from klamm.control.table import CONTROLS, call, describe
 from klamm.http.message import Handler, Request, Response, pipeline
-from klamm.http.other_sites import refuse_other_sites
+from klamm.http.other_sites import Sites
 from klamm.http.server import HttpServer
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
@@ -31,6 +31,8 @@ from klamm.system.tcp import LOOPBACK_HOSTS
 from klamm.system.text_files import decode_text
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from klamm.control.inside import Inside
     from klamm.control.order import Controlled
     from klamm.runtime.clock import Clock
@@ -46,11 +48,14 @@ _ADMITTED_MAX: Final = 1000
 
 
 class ControlPort:
-    """`config`: that of a broker, whose listener has the TLS of this port. Raises ConfigError."""
+    """`config`: that of a broker, whose listener has the TLS of this port. `hosts`: those of --http-host.
 
-    def __init__(self, cluster: Controlled, network: Network, config: BrokerConfig) -> None:
+    Raises ConfigError.
+    """
+
+    def __init__(self, cluster: Controlled, network: Network, config: BrokerConfig, hosts: Sequence[str] = ()) -> None:
         self._cluster, self._tls = cluster, _tls_of(config, cluster.clock)
-        handler = pipeline([_refuse_pages, refuse_other_sites], self._respond)
+        handler = pipeline([_refuse_pages, Sites(hosts=hosts)], self._respond)
         self._server = HttpServer(network, cluster.clock, handler, tls=self._tls)
         self._is_protected = _is_protected(config)
         self._tasks: set[asyncio.Task[Response]] = set()
@@ -90,12 +95,14 @@ class ControlPort:
             return refusal
         root, _, name = request.path.rstrip("/").rpartition("/")
         try:
-            if request.path.rstrip("/") in ("", _ROOT) and request.method == "GET":
+            if request.path.rstrip("/") in ("", _ROOT):
+                if request.method not in ("GET", "HEAD"):
+                    return _not_allowed("the list of controls takes GET", "GET, HEAD")
                 return _json(200, {name: describe(name) for name in CONTROLS})
             if root != _ROOT:
                 raise ControlError(NOT_FOUND, f"{request.path} is not served here: controls are at {_ROOT}/NAME")
             if request.method != "POST" and name in CONTROLS:
-                return _error(ControlError(405, "controls take POST"))._replace(headers=[("Allow", "POST")])
+                return _not_allowed("controls take POST", "POST")
             return _json(200, await call(self._cluster, name, _arguments(request)))
         except ControlError as error:
             return _error(error)
@@ -145,6 +152,10 @@ def _json(status: int, value: Any) -> Response:
 
 def _error(error: ControlError) -> Response:
     return _json(error.status, {"error": error.message, "saw": error.saw})
+
+
+def _not_allowed(message: str, allowed: str) -> Response:
+    return _error(ControlError(405, message))._replace(headers=[("Allow", allowed)])
 
 
 def _is_protected(config: BrokerConfig) -> bool:

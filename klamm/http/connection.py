@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Iterator
+from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 import h11
 
-from klamm.http.message import Handler, Request, Response, text_response
+from klamm.http.codings import coding_of, inflated
+from klamm.http.message import Handler, Request, Response, text_response, with_headers
+from klamm.http.request_head import RefusedError, announced_bytes, has_both_lengths, request_of
 from klamm.http.streamed_body import StreamedBody
 from klamm.runtime.reply import Reply
 from klamm.system.tcp import seen_from
@@ -38,6 +42,8 @@ class Limits(NamedTuple):
 _NO_CONTENT: Final = frozenset({204, 304})
 _END: Final = h11.EndOfMessage()
 _DISCARDING_MS: Final = 5000.0
+_DAYS: Final = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
+_MONTHS: Final = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
 
 
 class BodyMemory:
@@ -64,7 +70,9 @@ class HttpConnection(asyncio.Protocol):
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=limits.header_bytes)
         self._transport: asyncio.Transport | None = None
         self._timer: Timer | None = None
-        self._head: h11.Request | None = None
+        self._request: Request | None = None
+        """The present one, without its body."""
+        self._is_head = False
         self._body: list[bytes] = []
         self._body_bytes = 0
         self._is_receiving = self._is_responding = False
@@ -90,9 +98,6 @@ class HttpConnection(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         if self._stream is not None or self._is_discarding:
             return  # the connection ends with the response
-        if not self._is_receiving and not self._is_responding:
-            self._is_receiving = True
-            self._expect_within(self._limits.request_ms)
         self._http.receive_data(data)
         self._advance()
 
@@ -128,60 +133,102 @@ class HttpConnection(asyncio.Protocol):
     def _advance(self) -> None:
         """Process the received data, up to the end of a request or of the data."""
         while self._transport is not None and not self._is_responding and self._is_writable:
+            if not self._has_begun():
+                return
             try:
                 event = self._http.next_event()
+                if isinstance(event, h11.Request):
+                    self._is_head = event.method == b"HEAD"
+                    self._request = request_of(event)
+                    self._check_size(announced_bytes(self._request.headers))
+                elif isinstance(event, h11.Data):
+                    self._keep(bytes(event.data))
+                elif isinstance(event, h11.EndOfMessage):
+                    self._serve()
+                elif event is h11.NEED_DATA:
+                    if self._http.they_are_waiting_for_100_continue:
+                        self._send(h11.InformationalResponse(status_code=100, headers=[], reason=b"Continue"))
+                    return
+                else:  # closed by the client, or paused after a response that ends the connection
+                    self.close()
+                    return
             except h11.RemoteProtocolError as error:
                 self._refuse(error.error_status_hint, str(error))
                 return
-            if event is h11.NEED_DATA:
-                if self._http.they_are_waiting_for_100_continue:
-                    self._send(h11.InformationalResponse(status_code=100, headers=[]))
-                return
-            if isinstance(event, h11.Request):
-                self._head = event
-                announced = int(dict(event.headers).get(b"content-length", 0))
-                if announced > self._limits.body_bytes:
-                    self._refuse_large_body()
-                    return
-            elif isinstance(event, h11.Data):
-                self._body_bytes += len(event.data)
-                self._memory.used_bytes += len(event.data)
-                if self._body_bytes > self._limits.body_bytes:
-                    self._refuse_large_body()
-                    return
-                if self._memory.used_bytes > self._limits.all_bodies_bytes:
-                    self._refuse_body(503, "too many large requests at the same time")
-                    return
-                self._body.append(bytes(event.data))
-            elif isinstance(event, h11.EndOfMessage):
-                self._serve()
-            else:  # closed by the client, or paused after a response that ends the connection
-                self.close()
+            except RefusedError as error:
+                self._refuse_body(error)
                 return
 
-    def _refuse_large_body(self) -> None:
-        self._refuse_body(413, f"the body of a request can have up to {self._limits.body_bytes} bytes")
+    def _has_begun(self) -> bool:
+        """Whether a request or the end of the connection has arrived. Drops empty lines before it (RFC 9112, 2.2)."""
+        if self._is_receiving:
+            return True
+        data, is_closed = self._http.trailing_data
+        if data.startswith((b"\r", b"\n")):
+            self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=self._limits.header_bytes)
+            if data := data.lstrip(b"\r\n"):
+                self._http.receive_data(data)
+            if is_closed:
+                self._http.receive_data(b"")
+        if data:
+            self._is_receiving = True
+            self._expect_within(self._limits.request_ms)
+        return bool(data) or is_closed
+
+    def _check_size(self, more_bytes: int) -> None:
+        """Raises RefusedError if the body cannot grow by so much."""
+        if self._body_bytes + more_bytes > self._limits.body_bytes:
+            raise RefusedError(413, f"the body of a request can have up to {self._limits.body_bytes} bytes")
+        if self._memory.used_bytes + more_bytes > self._limits.all_bodies_bytes:
+            raise RefusedError(503, "too many large requests at the same time")
+
+    def _keep(self, data: bytes) -> None:
+        self._check_size(len(data))
+        self._body_bytes += len(data)
+        self._memory.used_bytes += len(data)
+        self._body.append(data)
 
     def _serve(self) -> None:
-        assert self._transport is not None and self._head is not None
+        assert self._transport is not None and self._request is not None
         self._cancel_timer()
         self._is_receiving, self._is_responding = False, True
         self._transport.pause_reading()
-        path, _, query = self._head.target.decode("ascii").partition("?")
-        headers: dict[str, str] = {}
-        for name, value in self._head.headers:
-            key, text = name.decode("ascii"), value.decode("latin-1")
-            headers[key] = f"{headers[key]}, {text}" if key in headers else text
         peer = self._transport.get_extra_info("peername")
-        method, body = self._head.method.decode("ascii"), b"".join(self._body)
         tls = self._transport.get_extra_info("ssl_object")
-        certificate = None if tls is None else tls.getpeercert(True)
-        client_host = seen_from(self._host, str(peer[0])) if peer else ""
-        request = Request(method, path, query, headers, body, client_host, certificate)
-        self._body = []
+        request = self._request._replace(
+            body=self._take_body(),
+            peer=seen_from(self._host, str(peer[0])) if peer else "",
+            certificate=None if tls is None else tls.getpeercert(True),
+        )
+        if request.body and (coding := coding_of(request.headers.get("content-encoding", ""))):
+            self._release_body()
+            self._inflate(request, inflated(request.body, coding))
+        else:
+            self._handle(request)
+
+    def _inflate(self, request: Request, pieces: Iterator[bytes]) -> None:
+        """Decompress a piece of a body in each turn of the event loop. The content has the limits of a plain body."""
+        if self._transport is None or self._transport.is_closing():
+            return
+        try:
+            if piece := next(pieces, None):
+                self._keep(piece)
+        except RefusedError as error:
+            self._respond(text_response(error.status, f"{error.message}, also after decompression"))
+            return
+        except ValueError as error:
+            self._respond(text_response(400, f"the body is not valid {request.headers['content-encoding']}: {error}"))
+            return
+        if piece is not None:
+            self._clock.call_soon(partial(self._inflate, request, pieces))
+            return
+        headers = {name: text for name, text in request.headers.items() if name != "content-encoding"}
+        self._handle(request._replace(headers=headers, body=self._take_body()))
+
+    def _handle(self, request: Request) -> None:
         response: Response | Reply[Response]
         try:
-            response = self._handler(request)
+            response = self._handler(request) if request.path != "*" else Response(204)
         except Exception as error:
             self._respond(error)
             return
@@ -189,6 +236,11 @@ class HttpConnection(asyncio.Protocol):
             response.then(self._respond)
         else:
             self._respond(response)
+
+    def _take_body(self) -> bytes:
+        """Its memory counts until the response."""
+        body, self._body = b"".join(self._body), []
+        return body
 
     def _release_body(self) -> None:
         self._memory.used_bytes -= self._body_bytes
@@ -201,16 +253,16 @@ class HttpConnection(asyncio.Protocol):
         if isinstance(response, Exception):
             log.error("an HTTP request failed", exc_info=response)
             response = text_response(500, "see the log of the server")
-        if response.stream is not None and self._head is not None and self._head.method != b"HEAD":
+        if response.stream is not None and not self._is_head:
             self._begin_stream(response, response.stream)
             return
-        self._write(response)
+        self._write(response, closes=self._request is not None and has_both_lengths(self._request))
         self._is_responding = False
         if self._http.our_state is not h11.DONE or self._http.their_state is not h11.DONE:
             self.close()
             return
         self._http.start_next_cycle()
-        self._head = None  # an error in the next request is not about this one
+        self._request, self._is_head = None, False  # an error in the next request is not about this one
         self._expect_within(self._limits.idle_ms)
         if self._is_writable:
             self._continue()
@@ -243,10 +295,10 @@ class HttpConnection(asyncio.Protocol):
             self._write(text_response(status, message), closes=True)
         self.close()
 
-    def _refuse_body(self, status: int, message: str) -> None:
+    def _refuse_body(self, error: RefusedError) -> None:
         """Respond before the end of a request. Most clients send all of it first, and lose the response on a reset."""
         assert self._transport is not None
-        self._write(text_response(status, message), closes=True)
+        self._write(with_headers(error.headers, text_response(error.status, error.message)), closes=True)
         self._release_body()
         self._is_discarding, self._is_receiving = True, False
         if self._transport.can_write_eof():
@@ -257,12 +309,12 @@ class HttpConnection(asyncio.Protocol):
         has_length = response.status not in _NO_CONTENT and response.stream is None  # HEAD for a stream has none
         framing = [("Content-Length", str(len(response.body)))] if has_length else []
         self._write_head(response, [*framing, ("Connection", "close")] if closes else framing)
-        if response.body and (self._head is None or self._head.method != b"HEAD"):
+        if response.body and not self._is_head:
             self._send(h11.Data(data=response.body))
         self._send(_END)
 
     def _write_head(self, response: Response, framing: list[tuple[str, str]]) -> None:
-        headers = [*response.headers]
+        headers = [("Date", _date(self._clock.time_ms())), *response.headers]
         if response.content_type is not None:
             headers.append(("Content-Type", response.content_type))
         reason = HTTPStatus(response.status).phrase
@@ -291,3 +343,9 @@ class HttpConnection(asyncio.Protocol):
             self._refuse(408, f"a request has to arrive within {self._limits.request_ms / 1000:g} s")
         else:
             self.close()
+
+
+def _date(time_ms: int) -> str:
+    """A time as HTTP writes it, in any locale."""
+    year, month, day, hour, minute, second, weekday, *_ = time.gmtime(time_ms // 1000)
+    return f"{_DAYS[weekday]}, {day:02} {_MONTHS[month - 1]} {year} {hour:02}:{minute:02}:{second:02} GMT"

@@ -62,6 +62,10 @@ def pipeline(steps: Sequence[Step], handler: Handler) -> Handler:
     return reduce(before, reversed(steps), handler)
 
 
+def with_headers(headers: Sequence[tuple[str, str]], response: Response) -> Response:
+    return response._replace(headers=[*response.headers, *headers])
+
+
 def text_response(status: int, message: str) -> Response:
     """An error without a format of its own, such as one of the protocol."""
     return Response(status, f"{status} {HTTPStatus(status).phrase}: {message}\n".encode(), TEXT)

@@ -1,51 +1,144 @@
-"""Keeps the pages of other web sites from using services on this machine."""
+"""Keeps the pages of other web sites from using services on this machine, except those that the user has named."""
 
 from __future__ import annotations
 
 import ipaddress
-from typing import TYPE_CHECKING
-from urllib.parse import urlsplit
+import re
+from collections.abc import Iterable
+from functools import partial
+from typing import TYPE_CHECKING, Final
 
-from klamm.http.message import text_response
+from klamm.http.message import Response, text_response, with_headers
+from klamm.runtime.reply import mapped
 
 if TYPE_CHECKING:
-    from klamm.http.message import Handler, Request, Response
+    from klamm.http.message import Handler, Request
     from klamm.runtime.reply import Reply
 
+HOST_HINT: Final = "klamm start --http-host allows a name"
+_NAME: Final = r"(?:[\w-]+\.)*[\w-]+\.?|\[[0-9a-f:.]+\]"
+_ORIGIN: Final = rf"(?P<scheme>[a-z][a-z0-9+.-]*)://(?P<name>{_NAME})(?::(?P<port>[0-9]{{1,5}}))?/?"
+_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+_PORT_MAX: Final = 65535
+_VARY: Final = ("Vary", "Origin")
+_PREFLIGHT: Final = (
+    ("Access-Control-Allow-Methods", "GET, HEAD, POST, PUT, PATCH, DELETE"),
+    ("Access-Control-Allow-Private-Network", "true"),
+    ("Access-Control-Max-Age", "600"),
+    ("Vary", "Access-Control-Request-Headers"),
+)
+_EXPOSED: Final = ("Access-Control-Expose-Headers", "Allow, Content-Disposition, WWW-Authenticate")
 
-def refuse_other_sites(request: Request, following: Handler) -> Response | Reply[Response]:
-    """A step of the HTTP server.
+
+class Sites:
+    """A step of the HTTP server, with the values of --http-origin and --http-host. Raises ValueError for invalid ones.
 
     A browser sends requests of any page it shows. It names the page's site in `Origin`, or, if that site has a name
     that leads to this machine (DNS rebinding), in `Host`. Programs are served under every name.
     """
-    headers = request.headers
-    origin, host = headers.get("origin"), headers.get("host", "").lower()
-    own_names = {host, headers.get("x-forwarded-host", "").lower()} - {""}
-    if origin is not None and _site(origin.lower()) not in own_names:
-        return text_response(403, f"this request comes from a page of another web site, {origin}")
-    if headers.get("user-agent", "").startswith("Mozilla/") and _is_local(request.peer):
-        name = host[1:].partition("]")[0] if host.startswith("[") else host.partition(":")[0]
-        if "." in name and not name.endswith(".localhost") and not _is_address(name):
-            return text_response(403, f"browsers on this machine have to use localhost or an IP address, not {name}")
-    return following(request)
+
+    def __init__(self, origins: Iterable[str] = (), hosts: Iterable[str] = ()) -> None:
+        self._origins = frozenset(map(_parse_origin, origins))
+        self._hosts = frozenset(map(_parse_host, hosts))
+
+    def __call__(self, request: Request, following: Handler) -> Response | Reply[Response]:
+        if not self._origins:
+            return self._refusal(request) or following(request)
+        if not self.is_invited(request):
+            return mapped(self._refusal(request) or following(request), partial(with_headers, [_VARY]))
+        origin = ("Access-Control-Allow-Origin", request.headers["origin"])
+        allowed = [origin, ("Access-Control-Allow-Credentials", "true"), _VARY]
+        if request.method == "OPTIONS" and "access-control-request-method" in request.headers:
+            # A preflight has no credentials, so it ends before the steps that ask for them.
+            names = re.findall(r"[\w!#$%&'*+.^`|~-]+", request.headers.get("access-control-request-headers", ""), re.A)
+            return Response(204, headers=[*allowed, *_PREFLIGHT, ("Access-Control-Allow-Headers", ", ".join(names))])
+        return mapped(self._refusal(request) or following(request), partial(with_headers, [*allowed, _EXPOSED]))
+
+    def is_invited(self, request: Request) -> bool:
+        """Whether a request comes from a page of one of the allowed origins."""
+        return request.headers.get("origin", "").lower() in self._origins
+
+    def is_known(self, name: str) -> bool:
+        """Whether a host name cannot be that of another site."""
+        return name in self._hosts or name == "localhost" or name.endswith(".localhost") or _address(name) is not None
+
+    def origin_refusal(self, request: Request) -> str | None:
+        """Why the page that has sent a request is not served; None if it is, or if no page has sent it."""
+        origin = request.headers.get("origin")
+        if origin is None or self.is_invited(request) or self._is_own(origin.lower().partition("://")[2], request):
+            return None
+        refusal = f"this request comes from a page of another web site, {origin}"
+        return f"{refusal}; klamm start --http-origin allows an origin, and --http-host the name of a reverse proxy"
+
+    def _is_own(self, site: str, request: Request) -> bool:
+        host = request.headers.get("host", "").lower()
+        if site and site in (host, request.headers.get("x-forwarded-host", "").lower()):
+            return True
+        # A reverse proxy can replace Host, or drop its port. Another port of the same host is another site.
+        is_proxied = name_of(site) != name_of(host) or host == name_of(host)
+        is_same_origin = request.headers.get("sec-fetch-site", "same-origin") == "same-origin"
+        return name_of(site) in self._hosts and is_proxied and is_same_origin
+
+    def _refusal(self, request: Request) -> Response | None:
+        reason = self.origin_refusal(request)
+        if (
+            reason is None
+            and request.headers.get("user-agent", "").startswith("Mozilla/")
+            and is_loopback(request.peer)
+        ):
+            name = name_of(request.headers.get("host", ""))
+            if "." in name and not self.is_known(name):
+                reason = f"browsers on this machine have to use localhost or an IP address, not {name}; {HOST_HINT}"
+        return None if reason is None else text_response(403, reason)
 
 
-def _site(origin: str) -> str:
-    """The host and port of an origin; "" if it has none."""
+def name_of(host: str) -> str:
+    """A host in lower case, without its port, brackets and final dot."""
+    name = host[1:].partition("]")[0] if host.startswith("[") else host.partition(":")[0]
+    return name.lower().removesuffix(".")
+
+
+def is_loopback(peer: str) -> bool:
+    """Whether a client is on this machine."""
+    address = _address(peer)
+    if isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped is not None:
+        address = address.ipv4_mapped
+    return address is not None and address.is_loopback
+
+
+def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
     try:
-        return urlsplit(origin).netloc
-    except ValueError:  # an incomplete IPv6 address
-        return ""
-
-
-def _is_address(text: str) -> bool:
-    try:
-        ipaddress.ip_address(text)
+        return ipaddress.ip_address(text.partition("%")[0])
     except ValueError:
-        return False
-    return True
+        return None
 
 
-def _is_local(peer: str) -> bool:
-    return peer.startswith(("127.", "::ffff:127.")) or peer == "::1"
+def _parse_origin(text: str) -> str:
+    """An origin as browsers write it."""
+    found = re.fullmatch(_ORIGIN, text.strip().lower())
+    name = found and _in_ascii(found["name"])
+    if not found or not name or not 0 < int(found["port"] or 1) <= _PORT_MAX:
+        raise ValueError(
+            f"--http-origin: {text!r} is not valid; expected a scheme, a host and an optional port, such as "
+            "http://localhost:3000, without a path or a wildcard"
+        )
+    has_port = found["port"] and int(found["port"]) != _DEFAULT_PORTS.get(found["scheme"])
+    return f"{found['scheme']}://{name}" + (f":{int(found['port'])}" if has_port else "")
+
+
+def _parse_host(text: str) -> str:
+    name = text.strip().lower()
+    if not re.fullmatch(_NAME, name) or not (name := _in_ascii(name)):
+        raise ValueError(
+            f"--http-host: {text!r} is not valid; expected a name such as kafka or kafka.example.com, without a "
+            "scheme, a port or a wildcard"
+        )
+    return name_of(name)
+
+
+def _in_ascii(name: str) -> str:
+    """A name or an IPv6 address in brackets, as browsers send it; "" if it is invalid."""
+    try:
+        return f"[{ipaddress.IPv6Address(name[1:-1])}]" if name.startswith("[") else name.encode("idna").decode()
+    except ValueError:
+        return ""

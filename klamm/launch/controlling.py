@@ -79,7 +79,7 @@ async def open_port(
         raise ValueError("--control needs a node that is a broker; this one is a controller")
     for node in nodes:
         _keep_ports(node)
-    port = ControlPort(cluster, TcpNetwork(), brokers[0].plan.config())
+    port = ControlPort(cluster, TcpNetwork(), brokers[0].plan.config(), plan.spec.http_hosts)
     resources.push_async_callback(port.close)
     return await port.open(address)
 

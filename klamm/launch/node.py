@@ -99,9 +99,7 @@ class NodeInProcess:
         if plan.services:
             from klamm.launch.services import HttpServices
 
-            services = HttpServices(
-                config, plan.services, plan.service_peers, plan.environ, is_console_remote=plan.console_remote
-            )
+            services = HttpServices(config, plan)
         if config.scram_users or plan.feature_levels or plan.initial_voters:
             from klamm.server.formatting import format_new_node
 

@@ -66,6 +66,8 @@ class NodePlan(NamedTuple):
     service_peers: Mapping[str, Sequence[str]] = {}
     """Service -> `id@host:port` of that service on each broker."""
     console_remote: bool = False
+    http_origins: Sequence[str] = ()
+    http_hosts: Sequence[str] = ()
     faults: Sequence[str] = ()
     awaits_rules: bool = False
     """Clients wait until the controls have given the broker its fault rules."""
@@ -134,6 +136,8 @@ def plan_cluster(
         in_memory=spec.memory,
         feature_levels=spec.feature_levels(),
         console_remote=spec.console_remote,
+        http_origins=spec.http_origins,
+        http_hosts=spec.http_hosts,
         faults=spec.faults,
     )
     seed = None

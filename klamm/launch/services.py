@@ -14,6 +14,8 @@ from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.values import ConfigError
 
 if TYPE_CHECKING:
+    from klamm.http.other_sites import Sites
+    from klamm.launch.plan import NodePlan
     from klamm.launch.ports import Ports
     from klamm.runtime.network import Network
     from klamm.server.broker import Broker
@@ -34,6 +36,8 @@ class Surroundings(NamedTuple):
     consoles: Mapping[int, Address]
     is_console_remote: bool
     access: HttpAccess | None
+    sites: Sites
+    environ: Mapping[str, str]
 
     @property
     def own_headers(self) -> Mapping[str, str]:
@@ -69,14 +73,16 @@ def _new_metrics(surroundings: Surroundings) -> HttpService:
 
 
 def _new_console(surroundings: Surroundings) -> HttpService:
-    from klamm.console.service import ConsoleService
+    from klamm.console.service import PASSWORD_VARIABLE, ConsoleService
 
     return ConsoleService(
         surroundings.broker,
         surroundings.network,
         surroundings.services.get("registry"),
         surroundings.consoles,
+        sites=surroundings.sites,
         is_remote=surroundings.is_console_remote,
+        password=surroundings.environ.get(PASSWORD_VARIABLE, ""),
         asks_users=surroundings.access is not None and surroundings.access.asks_users,
         own_headers=surroundings.own_headers,
     )
@@ -94,16 +100,9 @@ SERVICES: Final = (
 class HttpServices:
     """Those of one node. Raises ConfigError if its configuration does not allow them."""
 
-    def __init__(
-        self,
-        config: BrokerConfig,
-        requested: Mapping[str, int | bool],
-        peers: Mapping[str, Collection[str]],
-        environ: Mapping[str, str],
-        *,
-        is_console_remote: bool,
-    ) -> None:
-        self._ports = first_ports(requested, [listener.port for listener in config.listeners.broker])
+    def __init__(self, config: BrokerConfig, plan: NodePlan) -> None:
+        self._plan, peers = plan, plan.service_peers
+        self._ports = first_ports(plan.services, [listener.port for listener in config.listeners.broker])
         if "broker" not in config.roles:
             name, port = next(iter(self._ports.items()))
             raise ConfigError(f"--{name}", port, "a node that is a broker; this one is a controller")
@@ -111,25 +110,27 @@ class HttpServices:
         self._registries, self._consoles = (
             parse_voters(list(peers.get(name) or peers.get(SHARED, ()))) or {} for name in ("registry", "console")
         )
-        self._environ, self._is_console_remote = environ, is_console_remote
         self._opened: dict[str, HttpPort] = {}
         self.running: dict[str, HttpService] = {}
 
     def new(self, broker: Broker, network: Network) -> list[Service]:
+        from klamm.http.other_sites import Sites
         from klamm.server.http_services import HttpPort
 
-        access, to_peers = _protected(broker, network, self._environ)
-        services = self.running
+        plan, services = self._plan, self.running
+        access, to_peers = _protected(broker, network, plan.environ)
+        sites = Sites(plan.http_origins, plan.http_hosts)
+        surroundings = Surroundings(
+            broker, to_peers, {}, self._registries, self._consoles, plan.console_remote, access, sites, plan.environ
+        )
         for row in SERVICES:
             if row.name in self._ports or SHARED in self._ports:
-                surroundings = Surroundings(
-                    broker, to_peers, dict(services), self._registries, self._consoles, self._is_console_remote, access
-                )
-                services[row.name] = row.new(surroundings)
+                services[row.name] = row.new(surroundings._replace(services=dict(services)))
         ports = []
         for name, port in self._ports.items():
             names = [each for each in services if each not in self._ports] if name == SHARED else [name]
-            ports.append(HttpPort(broker, network, Address(self._host, port), [services[n] for n in names], access))
+            address = Address(self._host, port)
+            ports.append(HttpPort(broker, network, address, [services[each] for each in names], sites, access))
             self._opened.update(dict.fromkeys(names, ports[-1]))
         return [*services.values(), *ports]
 

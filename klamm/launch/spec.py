@@ -46,6 +46,10 @@ class ClusterSpec(NamedTuple):
     console: int | bool = False
     http: int | bool = False
     console_remote: bool = False
+    http_origins: Sequence[str] = ()
+    """Other web sites whose pages may use the HTTP services, such as "http://localhost:3000"."""
+    http_hosts: Sequence[str] = ()
+    """Further names under which browsers reach them, such as that of a reverse proxy."""
     release_version: str | None = None
     features: Mapping[str, int] = {}
     """With `release_version`: the feature levels of a new cluster."""
@@ -107,6 +111,14 @@ class ClusterSpec(NamedTuple):
             check_ports(name, port, self.brokers or 1)
         if self.console_remote and self.console is False and self.http is False:
             raise ValueError("--console-remote requires --console or --http")
+        if self.http_origins or self.http_hosts:
+            from klamm.http.other_sites import Sites
+
+            Sites(self.http_origins, self.http_hosts)
+            if not self.services and (self.http_origins or self.control is False):
+                raise ValueError(
+                    f"--http-{'origin' if self.http_origins else 'host'} requires --http or another HTTP service"
+                )
         if self.secure is not None:
             from klamm.presets.preset import parse_kinds
 
@@ -162,7 +174,7 @@ _TYPES: Final[Mapping[str, tuple[str, tuple[type, ...]]]] = {
     **dict.fromkeys(SERVICE_PORTS, ("true, false or a port", (bool, int))),
     "settings": ("a mapping of names to strings, numbers or booleans", (str, int, float, bool)),
     "features": ("a mapping of names to integers", (int,)),
-    **dict.fromkeys(("faults", "topics"), ("a list of strings", (str,))),
+    **dict.fromkeys(("faults", "topics", "http_origins", "http_hosts"), ("a list of strings", (str,))),
     "control": ('true, false, a port or "host:port"', (bool, int, str)),
 }
 """The fields that are not strings: what they expect, and their types; for a mapping or list, those of its values."""

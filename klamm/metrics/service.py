@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import logging
+from functools import partial
 from importlib.resources import files
 from typing import TYPE_CHECKING, Final, cast
 
+from klamm.http.codings import GZIP, accepts_gzip, gzip_stream
 from klamm.http.message import Response, text_response
 from klamm.metrics.broker_metrics import BrokerMetrics
 from klamm.metrics.controller_metrics import ControllerMetrics
@@ -22,7 +24,7 @@ from klamm.server.http_services import HttpService
 from klamm.server.security.permissions import CLUSTER, Operation, Resource
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from klamm.http.message import Request
     from klamm.http.streamed_body import StreamedBody
@@ -87,30 +89,40 @@ class MetricsService(HttpService):
         if path == _DASHBOARD:
             return Response(200, files("klamm.metrics").joinpath("grafana.json").read_bytes(), "application/json")
         is_open_metrics = "application/openmetrics-text" in request.headers.get("accept", "").lower()
-        content_type = OPEN_METRICS if is_open_metrics else TEXT
+        is_compressed = accepts_gzip(request.headers.get("accept-encoding", ""))
+        headers = [("Vary", "Accept, Accept-Encoding"), *([("Content-Encoding", GZIP)] if is_compressed else [])]
+        response = Response(200, b"", OPEN_METRICS if is_open_metrics else TEXT, headers)
+        write_page = partial(self._write_page, is_open_metrics, is_compressed)
         if self._broker.replicas.count > _STREAMED_FROM:
 
             def stream(body: StreamedBody) -> None:
-                page = Page(lambda data: _send(body, data), is_open_metrics=is_open_metrics)
-                self._steps.begin(self._stream(page, body))
+                self._steps.begin(self._stream(write_page(partial(_send, body)), body))
 
-            return Response(200, content_type=content_type, stream=stream)
+            return response._replace(stream=stream)
         pieces: list[bytes] = []
-        page = Page(pieces.append, is_open_metrics=is_open_metrics)
-        return self._steps.begin(self._respond(page, pieces, content_type))
+        return self._steps.begin(self._respond(write_page(pieces.append), pieces, response))
 
-    def _respond(self, page: Page, pieces: list[bytes], content_type: str) -> Work[Response]:
-        yield from self._write(page)
-        return Response(200, b"".join(pieces), content_type)
+    def _respond(self, writing: Work[None], pieces: list[bytes], response: Response) -> Work[Response]:
+        yield from writing
+        return response._replace(body=b"".join(pieces))
 
-    def _stream(self, page: Page, body: StreamedBody) -> Work[None]:
+    def _stream(self, writing: Work[None], body: StreamedBody) -> Work[None]:
         try:
-            yield from self._write(page)
+            yield from writing
             body.close()
         except Exception:
             log.exception("a page of metrics is incomplete")
         finally:
             body.abort()  # unless it is closed
+
+    def _write_page(
+        self, is_open_metrics: bool, is_compressed: bool, write: Callable[[bytes], Reply[None] | None]
+    ) -> Work[None]:
+        if not is_compressed:
+            return (yield from self._write(Page(write, is_open_metrics=is_open_metrics)))
+        gzip = gzip_stream()
+        yield from self._write(Page(lambda data: write(gzip.compress(data)), is_open_metrics=is_open_metrics))
+        write(gzip.flush())
 
     def _write(self, page: Page) -> Work[None]:
         broker = self._broker

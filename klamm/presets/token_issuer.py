@@ -74,8 +74,10 @@ class TokenIssuer:
         await self._server.close()
 
     def _respond(self, request: Request) -> Response:
-        if request.method == "GET":
+        if request.method in ("GET", "HEAD"):
             return Response(200, self._keys.read_bytes(), _JSON)
+        if request.method != "POST":
+            return _answer(405, error="invalid_request")._replace(headers=[("Allow", "GET, HEAD, POST")])
         form = dict(parse_qsl(request.body.decode("utf-8", "replace")))
         if form.get("grant_type") != "client_credentials":
             return _answer(400, error="unsupported_grant_type", error_description="only client_credentials")

@@ -101,6 +101,10 @@ class RegistryService(HttpService):
         return ((operation, Resource(ResourceType.TOPIC, TOPIC)),)
 
     def respond(self, request: Request) -> Response | Reply[Response]:
+        if "origin" in request.headers:  # this node has checked it; the primary has another address
+            request = request._replace(
+                headers={name: text for name, text in request.headers.items() if name != "origin"}
+            )
         return self._handler(request)
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:

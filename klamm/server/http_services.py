@@ -5,12 +5,12 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING, ClassVar
 
-from klamm.http.message import Handler, Request, Response, Step, pipeline, text_response
-from klamm.http.other_sites import refuse_other_sites
+from klamm.http.message import Handler, Request, Response, Step, pipeline, text_response, with_headers
 from klamm.http.server import HttpServer
-from klamm.runtime.reply import Reply
+from klamm.runtime.reply import Reply, mapped
 from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.security.node_secret import is_for_nodes
@@ -18,6 +18,7 @@ from klamm.server.security.permissions import CLUSTER, Operation, Resource
 from klamm.server.service import Service
 
 if TYPE_CHECKING:
+    from klamm.http.other_sites import Sites
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.runtime.clock import Clock
     from klamm.runtime.network import Network
@@ -62,6 +63,8 @@ class HttpService(Service):
     """For the log."""
     paths: ClassVar[frozenset[str]]
     """The first segments of its paths; "" stands for `/`. They select the service on a port with several."""
+    start_page: ClassVar[str] = ""
+    """Where a browser is sent from `/` of a port with several services. It is relative: a proxy may add a path."""
 
     usage: HttpUsage
 
@@ -86,13 +89,14 @@ class HttpPort(Service):
         network: Network,
         address: Address,
         services: Sequence[HttpService],
+        sites: Sites,
         access: HttpAccess | None = None,
     ) -> None:
         """`access`: None if everyone may use the services."""
         self._address, self._services, self._access = address, services, access
         handlers = [_measured(service, broker.clock, access) for service in services]
         handler = handlers[0] if len(services) == 1 else by_path(services, handlers)
-        steps: list[Step] = [refuse_other_sites]
+        steps: list[Step] = [sites]
         if access is not None:
             steps.append(access.identify)
         self._scheme = "http" if access is None or access.tls is None else "https"
@@ -147,7 +151,15 @@ def by_path(services: Sequence[HttpService], handlers: Sequence[Handler]) -> Han
         for path in service.paths
     }
 
+    start_page = next((service.start_page for service in services if service.start_page), "")
+
     def respond(request: Request) -> Response | Reply[Response]:
+        if request.path != "/" or not start_page:
+            return route(request)
+        response = Response(302, headers=[("Location", start_page)]) if _is_navigation(request) else route(request)
+        return mapped(response, partial(with_headers, [("Vary", "Accept")]))
+
+    def route(request: Request) -> Response | Reply[Response]:
         handler = by_segment.get(request.path.partition("/")[2].partition("/")[0])
         if handler is None:
             known = ", ".join(f"/{path}" for path in sorted(by_segment))
@@ -155,3 +167,9 @@ def by_path(services: Sequence[HttpService], handlers: Sequence[Handler]) -> Han
         return handler(request)
 
     return respond
+
+
+def _is_navigation(request: Request) -> bool:
+    """Whether a browser opens a page. By default, Java's HttpURLConnection accepts `text/html, image/gif, ...` too."""
+    accepted = request.headers.get("accept", "").lower()
+    return request.method in ("GET", "HEAD") and accepted.startswith("text/html") and "image/gif" not in accepted

@@ -130,6 +130,7 @@ class Cluster(Controls):
     `client_config`. `registry`, `rest`, `metrics`, `console`, `http`: True for a service on a free port, or its port.
     `faults`: rules such as "api=Produce,nth=2,do=error,error=NOT_ENOUGH_REPLICAS". `control`: the same for a port
     with the controls, for other processes. `topics`, `seed`: what exists from the start, as in ["orders:6"].
+    `http_origins`, `http_hosts`: other web sites that may use the services, and further host names of these.
 
     Raises ValueError for invalid arguments, and ClusterError if a node does not start.
     """
@@ -150,6 +151,8 @@ class Cluster(Controls):
         metrics: int | bool = False,
         console: int | bool = False,
         http: int | bool = False,
+        http_origins: Sequence[str] = (),
+        http_hosts: Sequence[str] = (),
         release_version: str | None = None,
         features: Mapping[str, int] | None = None,
         api_versions: str | None = None,
@@ -170,6 +173,8 @@ class Cluster(Controls):
             memory=not data_dir,
             port=port,
             secure=secure,
+            http_origins=http_origins,
+            http_hosts=http_hosts,
             release_version=release_version,
             features=features or {},
             api_versions=api_versions,
@@ -183,7 +188,8 @@ class Cluster(Controls):
             self._spec.check()
         except ValueError as error:
             # The names of the arguments, not of the flags.
-            raise ValueError(re.sub(r"--([a-z-]+)", lambda flag: flag[1].replace("-", "_"), str(error))) from None
+            text = re.sub("--http-(origin|host)", r"http_\1s", str(error))
+            raise ValueError(re.sub(r"--([a-z-]+)", lambda flag: flag[1].replace("-", "_"), text)) from None
         self._spec = self._spec._replace(features=dict(self._spec.features))  # any mapping; a child gets it pickled
         self._process = process
         self._background: Background | Host | None = None

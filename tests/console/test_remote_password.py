@@ -6,6 +6,7 @@ from base64 import b64encode
 
 import pytest
 
+from klamm.console import remote_password
 from klamm.console.remote_password import RemotePassword
 from klamm.http.message import Request, Response
 from tests.served_node import served_node
@@ -37,3 +38,15 @@ async def test_the_password_is_printed_and_not_logged(
     assert "user admin, password " in printed
     assert printed.rpartition(" ")[2].strip() not in caplog.text
     assert "--host 0.0.0.0 opens the node" in caplog.text
+
+
+async def test_a_password_of_the_user_is_not_printed(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("KLAMM_CONSOLE_PASSWORD", "mine")
+    monkeypatch.setattr(remote_password, "is_loopback", lambda peer: False)
+    async with served_node("console", "console_remote") as node:
+        for password, status in (("mine", 200), ("other", 401)):
+            headers = {"authorization": f"Basic {b64encode(f'admin:{password}'.encode()).decode()}"}
+            assert (await node.http("GET", "/console/", None, headers, "console")).status == status
+    assert "password" not in capsys.readouterr().err

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
+import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable
+from email.utils import parsedate_to_datetime
 from typing import Any
 
 import pytest
 import pytest_asyncio
 
+from klamm.http.codings import accepts_gzip, inflated
 from klamm.http.connection import HttpConnection, Limits
 from klamm.http.message import Request, Response, pipeline
 from klamm.http.server import HttpServer
@@ -51,6 +55,7 @@ class Client:
                 name, _, value = line.partition(": ")
                 headers[name.lower()] = value
             body = await self.reader.readexactly(int(headers.get("content-length", "0"))) if has_body else b""
+        assert status == 100 or headers.pop("date").endswith(" GMT")
         return status, headers, body.decode()
 
     async def is_closed(self) -> bool:
@@ -96,6 +101,53 @@ async def test_requests_without_waiting_for_responses(connect: Connect) -> None:
     client = await connect()
     client.send("".join(f"GET /{i} HTTP/1.1\nHost: h\n\n" for i in range(50)))
     assert [(await client.response())[2] for _ in range(50)] == [f"GET /{i}  " for i in range(50)]
+
+
+async def test_absolute_form(connect: Connect, site: Site) -> None:
+    client = await connect()
+    client.send("GET HTTP://a:1/b/c?d=http://e HTTP/1.1\nHost: h\n\nGET http://[::1]?d HTTP/1.1\nHost: h\n\n")
+    assert [(await client.response())[2] for _ in range(2)] == ["GET /b/c d=http://e ", "GET / d "]
+    assert [request.headers["host"] for request in site.requests] == ["a:1", "[::1]"]
+    client.send("OPTIONS * HTTP/1.1\nHost: h\n\n")
+    assert (await client.response())[0] == 204
+
+
+async def test_both_lengths_end_the_connection(connect: Connect, site: Site) -> None:
+    client = await connect()
+    client.send("PUT / HTTP/1.1\nHost: h\nContent-Length: 5000\nTransfer-Encoding: chunked\n\n1\na\n0\n\n" * 2)
+    _, headers, body = await client.response()
+    assert (headers["connection"], body) == ("close", "PUT /  a")
+    assert await client.is_closed()
+    assert len(site.requests) == 1
+
+
+def compressed(coding: str, body: bytes) -> bytes:
+    head = f"PUT / HTTP/1.1\r\nHost: h\r\nContent-Encoding: {coding}\r\nContent-Length: {len(body)}\r\n\r\n"
+    return head.encode() + body
+
+
+@pytest.mark.parametrize(
+    ("coding", "body", "status", "text"),
+    [
+        ("gzip", gzip.compress(b"a" * 1000), 200, "PUT /  " + "a" * 1000),
+        ("X-GZIP, identity", gzip.compress(b"ab") + gzip.compress(b"c"), 200, "PUT /  abc"),
+        ("deflate", zlib.compress(b"abc"), 200, "PUT /  abc"),
+        ("deflate", zlib.compress(b"abc", wbits=-15), 200, "PUT /  abc"),
+        ("identity", b"abc", 200, "PUT /  abc"),
+        ("br", b"", 200, "PUT /  "),
+        ("gzip", gzip.compress(b"a" * 1001), 413, "up to 1000 bytes, also after decompression"),
+        ("gzip", b"abc", 400, "not valid gzip: incorrect header check"),
+        ("gzip", gzip.compress(b"abc")[:-1], 400, "not valid gzip: it is incomplete"),
+        ("deflate", zlib.compress(b"abc") + b"d", 400, "not valid deflate: it has data after its end"),
+    ],
+    ids=range(10),
+)
+async def test_compressed_bodies(connect: Connect, coding: str, body: bytes, status: int, text: str) -> None:
+    client = await connect()
+    for _ in range(3):  # the connection stays open, and the memory is released
+        client.writer.write(compressed(coding, body))
+        response = await client.response()
+        assert (response[0], text in response[2]) == (status, True)
 
 
 async def test_chunked_body_after_continue(connect: Connect) -> None:
@@ -160,6 +212,17 @@ async def test_pending_response_to_a_client_that_sends_no_more(connect: Connect,
         ("POST / HTTP/1.1\nHost: h\nContent-Length: 1001\nExpect: 100-continue\n\n", 413, "up to 1000 bytes"),
         ("POST / HTTP/1.1\nHost: h\nTransfer-Encoding: chunked\n\n3e9\n" + "x" * 1001, 413, "up to 1000 bytes"),
         ("POST / HTTP/1.1\nHost: h\nContent-Length: x\n\n", 400, "Content-Length"),
+        ("GET a/b HTTP/1.1\nHost: h\n\n", 400, "a path or an http URL"),
+        ("GET http://user@h/ HTTP/1.1\nHost: h\n\n", 400, "Host must be"),
+        ("GET / HTTP/1.1\nHost: h/i j\n\n", 400, "Host must be"),
+        ("GET / HTTP/2.0\nHost: h\n\n", 505, "HTTP/1.1"),
+        ("CONNECT h:1 HTTP/1.1\nHost: h\n\n", 501, "not a proxy"),
+        ("GET / HTTP/1.1\nHost: h\nExpect: more\n\n", 417, "100-continue"),
+        (
+            "PUT / HTTP/1.1\nHost: h\nContent-Length: 1\nContent-Encoding: br\nExpect: 100-continue\n\n",
+            415,
+            "br is not",
+        ),
     ],
 )
 async def test_invalid_request(connect: Connect, site: Site, request_text: str, status: int, reason: str) -> None:
@@ -204,7 +267,9 @@ async def test_large_bodies_have_a_common_limit(connect: Connect, site: Site) ->
     first.send(request)
     while not site.requests:
         await asyncio.sleep(0)
-    second.send(request)
+    third.writer.write(compressed("gzip", gzip.compress(b"x" * 900)))
+    assert (await third.response())[0] == 503
+    second.send(request.replace("\n\n" + "x" * 900, "\nExpect: 100-continue\n\n"))
     assert (await second.response())[0] == 503
     assert await second.is_closed()
     reply.resolve(Response(200))
@@ -305,6 +370,46 @@ def test_a_slow_request_is_refused(site: Site, sent: str) -> None:
     clock.advance(1)
     assert transport.written.startswith(b"HTTP/1.1 408 ")
     assert transport.is_closed
+
+
+@pytest.mark.parametrize("size", [1, 3, 1000])
+def test_empty_lines_before_requests(site: Site, size: int) -> None:
+    clock = FakeClock()
+    connection, transport = connected(clock, site)
+    data = b"\r\n\nPUT / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\n\r\n\r\na\r\n" * 2
+    for at in range(0, len(data), size):
+        connection.data_received(data[at : at + size])
+    clock.advance(4000)  # the last line is not the start of a request that is late
+    assert [request.body for request in site.requests] == [b"\r\na"] * 2
+    assert not transport.is_closed
+
+
+def test_the_date_is_that_of_the_clock(site: Site) -> None:
+    clock = FakeClock()
+    connection, transport = connected(clock, site)
+    connection.data_received(b"nonsense\r\n\r\n")
+    text = transport.written.decode().partition("Date: ")[2].partition("\r")[0]
+    date = parsedate_to_datetime(text)
+    assert (date.timestamp(), f"{date:%a, %d %b %Y %T} GMT") == (clock.time_ms() // 1000, text)
+
+
+def test_a_body_is_inflated_in_steps(site: Site) -> None:
+    clock, content = FakeClock(), bytes(range(256)) * 20_000
+    connection, _ = connected(clock, site)
+    site.respond = lambda request: Response(204)
+    connection.data_received(compressed("gzip", gzip.compress(content, 1)))
+    assert site.requests == []
+    clock.advance(1)
+    assert (site.requests[0].body == content, "content-encoding" in site.requests[0].headers) == (True, False)
+    assert max(map(len, inflated(gzip.compress(content, 1), "gzip"))) == 65536
+
+
+@pytest.mark.parametrize(
+    ("header", "expected"),
+    [("gzip", True), ("br, GZIP; q=0.5", True), ("*", True), ("", False), ("gzip;q=0.0, *", False), ("br", False)],
+)
+def test_accepted_codings(header: str, expected: bool) -> None:
+    assert accepts_gzip(header) is expected
 
 
 def test_an_idle_connection_is_closed(site: Site) -> None:

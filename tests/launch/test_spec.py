@@ -14,12 +14,12 @@ FULL = ClusterSpec(
     settings={"num.partitions": "3"}, data_dir="d", memory=True, host="::1", port=0, secure="tls", secure_dir="c",
     registry=True, rest=0, metrics=1, console=2, http=3, console_remote=True, release_version="4.1",
     features={"share.version": 1}, faults=["do=drop"], api_versions="2.8", control="0.0.0.0:4", topics=["t:2"],
-    seed="s.toml",
+    seed="s.toml", http_origins=["http://a:1", "http://b"], http_hosts=["kafka"],
 )  # fmt: skip
 FLAGS = """--brokers 3 --controllers 1 --restart --profile kafka --config s.properties --override num.partitions=3
 --data-dir d --memory --host ::1 --port 0 --secure tls --secure-dir c --registry --rest 0 --metrics 1 --console 2
 --http 3 --console-remote --release-version 4.1 --feature share.version=1 --fault do=drop --api-versions 2.8
---control 0.0.0.0:4 --topic t:2 --seed s.toml"""
+--control 0.0.0.0:4 --topic t:2 --seed s.toml --http-origin http://a:1 --http-origin http://b --http-host kafka"""
 
 
 def of_flags(*words):
@@ -61,6 +61,10 @@ def test_flags_override_the_file(tmp_path):
         ('{"memory": true, "data_dir": "d"}', "--memory cannot be combined with --data-dir"),
         ('{"port": 65536}', "--port: 65536 is not valid"),
         ('{"console_remote": true}', "requires --console or --http"),
+        ('{"http_origins": ["http://a"], "control": true}', "--http-origin requires --http or another"),
+        ('{"http_hosts": ["a"]}', "--http-host requires --http or another"),
+        ('{"http_hosts": "a", "http": true}', "http_hosts must be a list of strings"),
+        ('{"http_origins": ["a:3000"], "http": true}', "--http-origin: 'a:3000' is not valid"),
         ('{"secure": "ssl"}', "--secure: 'ssl' is not valid"),
         ('{"release_version": "5.0"}', "unknown metadata.version 5.0"),
         ('{"features": {"shares": 1}}', "unknown feature shares"),

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from klamm.http.client import HttpClient
 from klamm.http.message import Request
+from klamm.http.other_sites import Sites
 from klamm.registry.records import TOPIC
 from klamm.registry.service import RegistryService
 from klamm.server.config.addresses import Address
@@ -39,7 +40,7 @@ _UNAVAILABLE = frozenset({50001, 50002, 50003, 50004})
 def registry(broker: Broker, network: Network) -> list[Service]:
     """The services of each node."""
     service = RegistryService(broker, network, {})
-    return [service, HttpPort(broker, network, Address(f"n{broker.node_id}", PORT), [service])]
+    return [service, HttpPort(broker, network, Address(f"n{broker.node_id}", PORT), [service], Sites())]
 
 
 def schema(name: str) -> str:

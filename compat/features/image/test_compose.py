@@ -6,8 +6,10 @@ import re
 import shutil
 import subprocess
 import threading
+from base64 import b64encode
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
@@ -57,7 +59,7 @@ def compose_command(engine: Engine) -> list[str]:
 
 @contextmanager
 def running(name: str, engine: Engine, service: dict[str, str], directory: Path, *options: str) -> Iterator[list[str]]:
-    """Run a compose file with `options` of `up`. Yields the addresses of its brokers, on free ports of the host."""
+    """Run a compose file with `options` of `up`. Yields the addresses of its brokers and HTTP, on free ports."""
     text = (HERE / "compose" / name).read_text()
     addresses = []
     # Without `listeners`, the broker listens on the ports that it advertises.
@@ -68,6 +70,9 @@ def running(name: str, engine: Engine, service: dict[str, str], directory: Path,
             f"://localhost:{port}", f"://localhost:{free}"
         )
         addresses.append(f"localhost:{free}")
+    if ":8080:8080" in text:
+        addresses.append(f"127.0.0.1:{free_port()}")
+        text = text.replace("127.0.0.1:8080:", f"{addresses[-1]}:")
     file = directory / name
     file.write_text(text)
     project = free_name(f"klamm-{file.stem}")
@@ -111,6 +116,28 @@ def test_one_node(engine: Engine, service: dict[str, str], tmp_path: Path, name:
         assert len(topic["partitions"]) == 3
         admin.close()
         send_and_read(servers, "orders")
+
+
+def test_console(engine: Engine, service: dict[str, str], tmp_path: Path) -> None:
+    with running("console.yaml", engine, service, tmp_path) as (_, address):
+        check_console(address)
+
+
+def check_console(address: str) -> None:
+    def status(path: str, **headers: str) -> int:
+        with closing(HTTPConnection(address, timeout=_TIMEOUT_S)) as connection:
+            try:
+                connection.request("GET", path, headers=headers)
+                return connection.getresponse().status
+            except OSError:
+                return 0
+
+    login = f"Basic {b64encode(b'admin:choose-one').decode()}"
+    wait_until(lambda: status("/", Accept="text/html") == 302, "the browser is sent to the console")
+    assert status("/console/") == 401
+    for host, expected in (("localhost:8080", 200), ("kafka:8080", 200), ("other:8080", 403)):
+        assert status("/api/topics", Authorization=login, Host=host) == expected
+    assert status("/subjects", Origin="http://localhost:3000") == 200
 
 
 def test_three_controllers_and_three_brokers(engine: Engine, service: dict[str, str], tmp_path: Path) -> None:

@@ -1,0 +1,58 @@
+"""Content codings: compressed bodies of requests and responses (RFC 9110, 8.4 and 12.5.3)."""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Iterator
+from typing import Final
+
+GZIP: Final = "gzip"
+CODINGS: Final = (GZIP, "deflate")
+_GZIP_FORMAT: Final = 16 + zlib.MAX_WBITS
+_INPUT_BYTES: Final = 8192
+_OUTPUT_BYTES: Final = 65536
+
+
+def coding_of(header: str) -> str:
+    """The value of `Content-Encoding` in its usual spelling; "" for a plain body."""
+    names = [name.strip().removeprefix("x-") for name in header.lower().split(",")]
+    return ", ".join(name for name in names if name not in ("", "identity"))
+
+
+def inflated(body: bytes, coding: str) -> Iterator[bytes]:
+    """The content of a body with one of `CODINGS`, in pieces that each take little time. Raises ValueError."""
+    # Some clients send deflate without the header of zlib, whose two bytes are a multiple of 31.
+    has_header = body[0] & 0x0F == zlib.DEFLATED and int.from_bytes(body[:2]) % 31 == 0
+    form = _GZIP_FORMAT if coding == GZIP else zlib.MAX_WBITS if has_header else -zlib.MAX_WBITS
+    stream, at = zlib.decompressobj(form), 0
+    while True:
+        data = body[at : at + _INPUT_BYTES]
+        try:
+            piece = stream.decompress(data, _OUTPUT_BYTES)
+        except zlib.error as error:
+            raise ValueError(str(error).rpartition(": ")[2]) from None
+        at += len(data) - len(stream.unused_data if stream.eof else stream.unconsumed_tail)
+        yield piece
+        if not stream.eof:
+            if not data and not piece:
+                raise ValueError("it is incomplete")
+        elif at == len(body):
+            return
+        elif coding == GZIP:  # a file can have several members
+            stream = zlib.decompressobj(form)
+        else:
+            raise ValueError("it has data after its end")
+
+
+def accepts_gzip(header: str) -> bool:
+    """Whether the value of `Accept-Encoding` allows gzip."""
+    weights = {}
+    for part in header.lower().replace(" ", "").split(","):
+        name, _, weight = part.partition(";q=")
+        weights[name.removeprefix("x-")] = not weight or bool(weight.strip("0."))
+    return weights.get(GZIP, weights.get("*", False))
+
+
+def gzip_stream() -> zlib._Compress:
+    """A compressor that prefers speed."""
+    return zlib.compressobj(zlib.Z_BEST_SPEED, wbits=_GZIP_FORMAT)
