@@ -161,7 +161,7 @@ def describe_cluster() -> Operation[ClusterState]:
         request.include_fenced_brokers = False  # before Kafka 4.0 (KIP-1073)
         cluster = yield Send(ANY_BROKER, request)
     check(cluster)
-    quorum = yield from _describe_quorum()
+    quorum = yield from describe_quorum()
     topics = yield from list_with_eligible()
     partitions = [
         PartitionState(topic.name, p.index, p.leader_id, p.leader_epoch, p.replicas, p.isr, p.eligible or [])
@@ -172,7 +172,7 @@ def describe_cluster() -> Operation[ClusterState]:
     return ClusterState(cluster.cluster_id, _nodes(cluster, quorum, partitions), quorum, internal, partitions)
 
 
-def _describe_quorum() -> Operation[Quorum]:
+def describe_quorum() -> Operation[Quorum]:
     topic = DescribeQuorumRequest.TopicData
     row = topic(topic_name=_METADATA_TOPIC, partitions=[topic.PartitionData(partition_index=0)])
     response = yield Send(ANY_BROKER, DescribeQuorumRequest(topics=[row]))

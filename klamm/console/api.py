@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl
 
-from klamm.console import changes, groups
+from klamm.console import acls, brokers, changes, groups, transactions
 from klamm.console.activity import Activity
 from klamm.console.assets import page_response
 from klamm.console.cluster import Cluster
@@ -18,6 +18,7 @@ from klamm.console.guard import JSON_TYPE, error_response, for_registry
 from klamm.console.live import WATCHED_MAX, Watched, keep_up_to_date
 from klamm.console.overview import overview
 from klamm.console.parameters import Parameters, body_of, query_of
+from klamm.console.polls import Polls
 from klamm.console.producing import Producing
 from klamm.console.rebalances import Rebalances
 from klamm.console.record_filter import parse_filter
@@ -56,6 +57,7 @@ class ConsoleApi:
         self._steps = Scope(broker.runtime.steps)
         self.cluster = cluster = Cluster(broker)
         self._schemas = Schemas(registry, broker.runtime)
+        self._polls = Polls(broker.clock, broker.entropy)
         self._observer = RequestObserver(broker)
         self._topics = topics = Topics(cluster)
         connections = Connections(broker, self._observer, peers)
@@ -77,6 +79,10 @@ class ConsoleApi:
             "/api/group": for_user(groups.describe),
             "/api/rebalances": rebalances.page,
             "/api/connections": connections.page,
+            "/api/transactions": for_user(transactions.outcomes),
+            "/api/brokers": for_user(brokers.page),
+            "/api/broker/settings": for_user(brokers.settings),
+            "/api/acls": for_user(acls.page),
         }
         self._changes: dict[str, Operation] = {
             "/api/records": for_user(Producing(self._schemas).produce),
@@ -89,6 +95,13 @@ class ConsoleApi:
             "/api/group/offsets": for_user(changes.reset_offsets),
             "/api/group/forget": for_user(changes.forget_topic),
             "/api/group/delete": for_user(changes.delete_group),
+            "/api/acls": for_user(acls.create),
+            "/api/acls/delete": for_user(acls.delete),
+        }
+        self._polling: dict[str, Operation] = {
+            "/api/polls": self._begin_poll,
+            "/api/polls/next": self._polls.next,
+            "/api/polls/end": self._polls.end,
         }
         self._streams: dict[str, Callable[[EventStream, Request], Work[None]]] = {
             "/api/live": self._live,
@@ -98,6 +111,7 @@ class ConsoleApi:
 
     def close(self) -> None:
         self._steps.close()
+        self._polls.close()
         self.cluster.close()
 
     def __call__(self, request: Request) -> Response | Reply[Response]:
@@ -109,25 +123,30 @@ class ConsoleApi:
                 if self._registry is None:
                     raise ConsoleError(404, "there is no Schema Registry; start klamm with --registry")
                 return self._registry(inner)
+            if (refusal := self._wrong_target(request)) is not None:
+                return refusal
             if request.method == "POST":
-                operation = self._changes.get(path)
-                changing = None if operation is None else partial(self._change, operation)
-                return self._respond(changing, path, lambda: body_of(request))
+                operation = self._polling.get(path) or partial(self._change, self._changes[path])
+                return self._steps.begin(self._run(operation, body_of(request)))
             if path in self._streams:
                 write = self._streams[path]
                 return streamed(self._steps, lambda stream: write(stream, request))
             if path == "/api/export":
                 return self._records.export(self._steps, query_of(request))
-            return self._respond(self._reads.get(path), path, lambda: query_of(request))
+            return self._steps.begin(self._run(self._reads[path], query_of(request)))
         except ConsoleError as error:
             return error_response(error.status, error.message)
 
-    def _respond(
-        self, operation: Operation | None, path: str, parameters: Callable[[], Parameters]
-    ) -> Response | Reply[Response]:
-        if operation is None:
-            return error_response(404, f"{path} is not part of this API, or does not support the method")
-        return self._steps.begin(self._run(operation, parameters()))
+    def _wrong_target(self, request: Request) -> Response | None:
+        path = request.path
+        methods = ["GET", "HEAD"] if path in self._reads or path in self._streams or path == "/api/export" else []
+        methods += ["POST"] if path in self._changes or path in self._polling else []
+        if not methods:
+            return error_response(404, f"{path} is not part of this API")
+        if request.method in methods:
+            return None
+        refusal = error_response(405, f"{path} supports {', '.join(methods)}, not {request.method}")
+        return refusal._replace(headers=[*refusal.headers, ("Allow", ", ".join(methods))])
 
     def _run(self, operation: Operation, parameters: Parameters) -> Work[Response]:
         try:
@@ -146,6 +165,15 @@ class ConsoleApi:
             self._topics.outdate()
 
     # -- streams
+
+    def _begin_poll(self, parameters: Parameters) -> Any:
+        path, _, query = parameters.text("path").partition("?")
+        if path not in self._streams:
+            raise ConsoleError(400, f"path must be that of a stream: {', '.join(self._streams)}")
+        write, request = self._streams[path], parameters.request._replace(method="GET", path=path, query=query)
+        begin = streamed(self._steps, lambda stream: write(stream, request)).stream
+        assert begin is not None
+        return self._polls.begin(request.principal, begin)
 
     def _live(self, stream: EventStream, request: Request) -> Work[None]:
         pairs = parse_qsl(request.query, keep_blank_values=True)

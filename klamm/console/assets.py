@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 from importlib.resources import files
 from typing import TYPE_CHECKING, Final
+from urllib.parse import quote
 
 from klamm.http.message import Response, text_response
 
@@ -37,14 +38,24 @@ _SAFETY: Final = [
 
 def page_response(request: Request) -> Response:
     """A file, or the page itself for the address of a view."""
+    if request.method not in ("GET", "HEAD"):
+        return text_response(405, "pages support GET and HEAD")._replace(headers=[("Allow", "GET, HEAD")])
     if not request.path.startswith(PREFIX):
-        return Response(302, headers=[("Location", PREFIX)])
+        return _redirect(request, PREFIX)
     name = request.path.removeprefix(PREFIX)
-    if not name.startswith(_FILES):
+    if "/" not in name:
         return _file(request, "index.html")
+    if not name.startswith(_FILES):  # the page finds its files and the API relative to its own address
+        return _redirect(request, PREFIX + name.partition("/")[0])
     name = name.removeprefix(_FILES)
     known = {entry.name for entry in _PAGES.iterdir()} | {_LIBRARY}
     return _file(request, name) if name in known and _type(name) else text_response(404, f"there is no file {name}")
+
+
+def _redirect(request: Request, path: str) -> Response:
+    """Relative, as a proxy may serve the console under a path."""
+    target = "../" * (request.path.count("/") - 1) + path[1:] + (f"?{request.query}" if request.query else "")
+    return Response(302, headers=[("Location", quote(target, safe="/?&=%+:,"))])
 
 
 def _file(request: Request, name: str) -> Response:

@@ -182,7 +182,8 @@ class ClusterClient:
         else:  # for all but records, the service has checked that its user is an administrator
             policies = policies._replace(authorizer=None)
         header, handler = counted_header(broker, context), None
-        if header.route.is_forwarded:
+        # An active controller in this process takes commands only; the quorum has its own handler here.
+        if header.route.is_forwarded and not (api.key == apis.DESCRIBE_QUORUM and broker.metadata.is_active):
             handler = partial(broker.controller.send, version=None if newest is None else version)
         elif broker.brokers.local(destination) is None:  # that broker has its own fault rules and observers
             policies = policies._replace(faults=None, observers=())

@@ -31,9 +31,9 @@ class Console:
         self.ready = ready
         self.root = ready["console"].split(",")[0].removesuffix("/console/")
 
-    def ask(self, path: str, data: bytes | None = None, **headers: str) -> Answer:
+    def ask(self, path: str, data: bytes | None = None, method: str | None = None, **headers: str) -> Answer:
         sent = {name.replace("_", "-"): value for name, value in headers.items()}
-        request = urllib.request.Request(self.root + path, data, sent)
+        request = urllib.request.Request(self.root + path, data, sent, method=method)
         try:
             with urllib.request.urlopen(request, timeout=60) as response:
                 return Answer(response.status, response.headers, response.read())
@@ -45,12 +45,12 @@ class Console:
         assert answer.status == 200, answer.body
         return answer.json
 
-    def post(self, path: str, **body: object) -> Any:
+    def post(self, path: str, /, **body: object) -> Any:
         answer = self.ask(f"/api/{path}", json.dumps(body).encode(), Content_Type="application/json")
         assert answer.status == 200, answer.body
         return answer.json
 
-    def refusal(self, path: str, **body: object) -> tuple[int, str]:
+    def refusal(self, path: str, /, **body: object) -> tuple[int, str]:
         """Status and message for a change that is refused."""
         answer = self.ask(f"/api/{path}", json.dumps(body).encode(), Content_Type="application/json")
         return answer.status, answer.json["error"]

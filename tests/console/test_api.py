@@ -171,6 +171,9 @@ def test_export(console: Console) -> None:
         "/api/record?topic=x&partition=a&offset=0",
         "/api/topics?sort=colour",
         "/api/live",
+        "/api/broker/settings?id=7",
+        "/api/acls?resource_type=table",
+        "/api/transactions?topic=none&partition=0&offsets=1",
         "/api/export?topic=none",
         "/console/assets/../api.py",
     ],
@@ -182,3 +185,18 @@ def test_invalid_requests_get_a_reason(console: Console, path: str) -> None:
     else:
         assert 400 <= answer.status < 500
         assert len(answer.body) > 20
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "allowed"),
+    [
+        ("GET", "/api/topic/delete", "POST"),
+        ("POST", "/api/groups", "GET, HEAD"),
+        ("DELETE", "/api/topics", "GET, HEAD, POST"),
+        ("PUT", "/api/export?topic=x", "GET, HEAD"),
+        ("POST", "/console/topics", "GET, HEAD"),
+    ],
+)
+def test_another_method_is_refused(console: Console, method: str, path: str, allowed: str) -> None:
+    answer = console.ask(path, None, method, Content_Type="application/json")
+    assert (answer.status, answer.headers["Allow"]) == (405, allowed)

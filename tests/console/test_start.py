@@ -30,6 +30,13 @@ def test_each_console_shows_the_whole_cluster(tmp_path: Path) -> None:
         assert len(last.get("records", topic="spread")["records"]) == 60
         (row,) = last.get("topics", search="spread")["topics"]
         assert (row["records"], row["size"] > 0) == (60, True)
+        page = last.get("brokers")
+        assert [(node["roles"], node["state"]) for node in page["nodes"]] == [(["broker", "controller"], "up")] * 3
+        assert sum(node["leaders"] for node in page["nodes"]) == page["partitions"]
+        for node in page["nodes"]:
+            assert node["size"] > 0
+            settings = {row["name"]: row["value"] for row in last.get("broker/settings", id=node["id"])["settings"]}
+            assert settings["node.id"] == str(node["id"])
         last.post("group/offsets", group="g", topic="spread", to="earliest")
         assert first.get("group", id="g")["lag"] == 60
         with WireClient(first.ready["bootstrap_servers"].split(",")[0], client_id="elsewhere") as client:

@@ -5,9 +5,14 @@ from __future__ import annotations
 import json
 import urllib.request
 from collections.abc import Callable
+from urllib.parse import urljoin
 
 import pytest
+from confluent_kafka import Producer
 
+from compat.harness.waiting import wait_until
+from klamm.console.assets import page_response
+from klamm.http.message import Request
 from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.kproto.records import Record, build_batch
@@ -84,6 +89,41 @@ def test_activity(console: Console) -> None:
         read = read_events(console, "/api/activity?filter=onerror", "onerror", produce)
     (row,) = json.loads(read.rpartition("data: ")[2])
     assert (row["type"], row["topic"], row["offset"], row["client"]) == ("record", "active", 0, "billing")
+
+
+def test_the_outcome_of_pending_records(console: Console) -> None:
+    console.post("topics", name="outcomes")
+    producer = Producer({"bootstrap.servers": console.ready["bootstrap_servers"], "transactional.id": "outcomes"})
+    producer.list_topics("outcomes", 60)
+    producer.init_transactions(60)
+    for end in (producer.abort_transaction, producer.commit_transaction, None):
+        producer.begin_transaction()
+        producer.produce("outcomes", b"a")
+        producer.produce("outcomes", b"b")
+        producer.flush(60)
+        if end is not None:
+            end(60)
+
+    def outcomes() -> object:
+        return console.get("transactions", topic="outcomes", partition=0, offsets="7,0,1,2,3,4,6,99")
+
+    assert outcomes() == {"committed": [3, 4], "aborted": [0, 1]}
+    producer.commit_transaction(60)
+    wait_until(lambda: outcomes() == {"committed": [3, 4, 6, 7], "aborted": [0, 1]}, "the transaction has ended")
+
+
+@pytest.mark.parametrize(
+    ("path", "page"),
+    [
+        ("/", "/console/"),
+        ("/console", "/console/"),
+        ("/other/page", "/console/"),
+        ("/console/topic/?name=a%26b", "/console/topic?name=a%26b"),
+    ],
+)
+def test_redirects_keep_the_path_of_a_proxy(path: str, page: str) -> None:
+    location = dict(page_response(Request("GET", *path.split("?"))).headers)["Location"]
+    assert urljoin(f"http://proxy/kafka{path}", location) == f"http://proxy/kafka{page}"
 
 
 def test_live_values(console: Console) -> None:

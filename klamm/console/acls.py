@@ -1,0 +1,124 @@
+"""Lists, creates and deletes ACLs."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.client import acls
+from klamm.client.acls import Acl
+from klamm.client.operation import Backoff, Operation
+from klamm.console.errors import ConsoleError
+from klamm.console.parameters import Parameters
+from klamm.kproto.request import ANONYMOUS
+from klamm.runtime.steps import in_parts
+from klamm.server.config.authorizer_settings import authorizer_settings
+from klamm.server.security.permissions import authorizer_of
+
+if TYPE_CHECKING:
+    from klamm.console.cluster import Cluster
+    from klamm.runtime.steps import Work
+
+Json = dict[str, Any]
+
+_ROWS_MAX: Final = 1000
+_PER_STEP: Final = 2000
+_CHANGED_MAX: Final = 100
+_NAMES: Final = {
+    "resource_type": acls.RESOURCE_TYPES[2:],
+    "pattern_type": acls.PATTERN_TYPES[3:],
+    "operation": acls.OPERATIONS[2:],
+    "permission": acls.PERMISSIONS[2:],
+}
+"""Without those that are only for filters: a request names each ACL that it deletes."""
+_CLUSTER_NAME: Final = "kafka-cluster"
+
+
+def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
+    """The ACLs that have a text in their principal or name, and those with wildcards or prefixes that apply to it."""
+    principal, name = parameters.text("principal", ""), parameters.text("name", "")
+    resource_type = _name(parameters, "resource_type") if parameters.get("resource_type") else acls.ANY
+    offset, limit = parameters.number("offset", 0), parameters.number("limit", 100, 1, _ROWS_MAX)
+    settings = authorizer_settings(cluster.broker.config.static)
+    if settings is None:
+        return {"enabled": False, "total": 0, "offset": 0, "acls": []}
+    rows: list[Acl] = []
+    for part in in_parts((yield from cluster.run(acls.list_acls([Acl(resource_type)]))), _PER_STEP):
+        rows += [acl for acl in part if _has_principal(acl, principal) and _has_name(acl, name)]
+        yield
+    return {
+        "enabled": True,
+        "user": parameters.request.principal or ANONYMOUS,
+        "super_users": sorted(settings.super_users),
+        "open_by_default": settings.allows_without_rules,
+        "total": len(rows),
+        "offset": offset,
+        "acls": [acl._asdict() for acl in rows[offset : offset + limit]],
+    }
+
+
+def _has_principal(acl: Acl, text: str) -> bool:
+    return acl.principal == "User:*" or text.casefold() in (acl.principal or "").casefold()
+
+
+def _has_name(acl: Acl, text: str) -> bool:
+    name = acl.name or ""
+    return text.casefold() in name.casefold() or (
+        text.startswith(name) if acl.pattern_type == "PREFIXED" else name == "*"
+    )
+
+
+def create(cluster: Cluster, parameters: Parameters) -> Work[Json]:
+    """Returns when this broker applies them."""
+    wanted = _acls(cluster, parameters)
+    yield from cluster.run(acls.create_acls(wanted))
+    yield from cluster.run(_until_listed(wanted, len(wanted)))
+    return {"acls": [acl._asdict() for acl in wanted]}
+
+
+def delete(cluster: Cluster, parameters: Parameters) -> Work[Json]:
+    """Returns those that existed."""
+    wanted = _acls(cluster, parameters)
+    deleted = yield from cluster.run(acls.delete_acls(wanted))
+    yield from cluster.run(_until_listed(wanted, 0))
+    return {"acls": [acl._asdict() for acl in deleted]}
+
+
+def _until_listed(wanted: list[Acl], count: int) -> Operation[None]:
+    """A broker learns of a change a moment after the controller has made it."""
+    backoff = Backoff()
+    while len((yield from acls.list_acls(wanted))) != count and (yield backoff):
+        pass
+
+
+def _acls(cluster: Cluster, parameters: Parameters) -> list[Acl]:
+    if authorizer_of(cluster.broker) is None:
+        raise ConsoleError(409, "no authorizer is on; start klamm with --secure acl, or set authorizer.class.name")
+    given = parameters.get("acls")
+    if not (isinstance(given, list) and 0 < len(given) <= _CHANGED_MAX and all(isinstance(x, dict) for x in given)):
+        raise ConsoleError(400, f"acls must be a list of 1 to {_CHANGED_MAX} objects")
+    return sorted({_acl(item) for item in given})
+
+
+def _acl(item: Json) -> Acl:
+    if unknown := sorted(item.keys() - set(Acl._fields)):
+        raise ConsoleError(400, f"an ACL has no field {unknown[0][:100]!r}: use {', '.join(Acl._fields)}")
+    fields = Parameters({"pattern_type": "LITERAL", "permission": "ALLOW", "host": "*", **item})
+    resource_type, principal = _name(fields, "resource_type"), fields.text("principal")
+    if ":" not in principal:
+        raise ConsoleError(400, f"a principal has a type and a name, such as User:{principal[:100]}")
+    return Acl(
+        resource_type,
+        fields.text("name", _CLUSTER_NAME if resource_type == "CLUSTER" else None),
+        _name(fields, "pattern_type"),
+        principal,
+        fields.text("host"),
+        _name(fields, "operation"),
+        _name(fields, "permission"),
+    )
+
+
+def _name(parameters: Parameters, field: str) -> str:
+    name = parameters.text(field)
+    if name.upper() not in _NAMES[field]:
+        raise ConsoleError(400, f"{field} must be one of {', '.join(_NAMES[field])}, not {name[:100]!r}")
+    return name.upper()
