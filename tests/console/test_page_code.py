@@ -1,4 +1,4 @@
-"""Code of the pages: commands to copy, and records that are sent again."""
+"""Code of the pages: JSON, commands to copy, and records that are sent again."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ import klamm.console
 PAGES = Path(klamm.console.__file__).parent / "pages"
 BAD = "0; $(id) `id` 'x"
 PROGRAM = f"""
-globalThis.location = {{ origin: "http://127.0.0.1:9021" }};
+globalThis.location = {{ href: "http://127.0.0.1:9021/console/topics" }};
 const found = await import({json.dumps((PAGES / "snippets.js").as_uri())});
 const bad = {json.dumps(BAD)};
 const reset = (to) => found.forReset(null, {{ group: bad, topic: bad, to }});
@@ -47,13 +47,37 @@ def test_values_are_quoted() -> None:
     compile(program, "snippet", "exec")
 
 
-def test_an_empty_key_that_is_sent_again_is_not_null() -> None:
-    address = json.dumps((PAGES / "produce.js").as_uri())
-    program = f"""
-const {{ editable }} = await import({address});
-console.log(JSON.stringify([
-  editable({{ kind: "text", text: "", size: 0 }}, ""), editable({{ kind: "null", text: "", size: 0 }}, null),
-  editable({{ kind: "text", text: "k", size: 1 }}, "aw=="),
-]));
-"""
-    assert [part["format"] for part in result_of(program)] == ["base64", "null", "text"]
+def called(module: str, function: str, calls: list[list[Any]], page: str = "http://127.0.0.1/console/") -> list[Any]:
+    """The results of a function of the pages, with "?" for undefined."""
+    return list(
+        result_of(f"""
+globalThis.location = {{ href: {json.dumps(page)} }};
+const page = await import({json.dumps((PAGES / module).as_uri())});
+const results = {json.dumps(calls)}.map((call) => ({function})(...call));
+console.log(JSON.stringify(results.map((result) => (result === undefined ? "?" : result))));
+""")
+    )
+
+
+def test_fields_of_json() -> None:
+    text = '{"id": 12345678901234567890.10, "a.b": "\\\\", "a": {"c\\"": [1, {"d": null}], "": "]"}, "idle": 1e400 }'
+    cases = [
+        (text, "value.id", "12345678901234567890.10"),
+        (text, "value.idle", "1e400"),
+        (text, "value.a.b", '"\\\\"'),
+        (text, 'value.a.c"[1].d', "null"),
+        (text, 'value.a.c"', '[1, {"d": null}]'),
+        (text, "value.a.none", None),
+        (text, "value.id.deeper", None),
+        (text, "headers.trace", '"ab"'),
+        (text[:15], "value.id", "?"),
+        (text[:-6], "value.idle", "?"),
+        (text[:-6], "value.a.none", None),
+        (text[:-6], "value.id", "12345678901234567890.10"),
+        ("[" * 20_000, "value[0][0]", "?"),
+    ]
+    calls = [
+        [{"value": {"kind": "json", "text": shown, "cut": shown != text}, "headers": [["trace", "ab"]]}, column]
+        for shown, column, _ in cases
+    ]
+    assert called("columns.js", "page.fieldOf", calls) == [field for _, _, field in cases]

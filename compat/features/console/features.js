@@ -1,6 +1,9 @@
 // Uses each feature of the console once. Prints a line of JSON for each, and saves a screenshot.
+// A line with `do` asks the caller for a step of a transactional producer.
 // node features.js CONSOLE-URL CHROMIUM FOLDER [looks]
 
+const http = require("node:http");
+const assert = require("node:assert");
 const { chromium } = require("playwright-core");
 
 const [console_, executablePath, folder, looks] = process.argv.slice(2);
@@ -12,6 +15,25 @@ async function post(path, body) {
   const response = await fetch(new URL(`/api/${path}`, console_), { method: "POST", headers, body: JSON.stringify(body) });
   if (!response.ok) throw new Error(`${path}: ${await response.text()}`);
   return response.json();
+}
+
+const get = async (path) => (await fetch(new URL(`/api/${path}`, console_))).json();
+const transaction = (step) => console.log(JSON.stringify({ do: step }));
+const button = (page, name) => page.getByRole("button", { name, exact: true });
+
+// A reverse proxy that serves klamm under /tools/kafka/, and nothing else.
+async function startProxy() {
+  const proxy = http.createServer((request, response) => {
+    const path = /^\/tools\/kafka(\/.*)/.exec(request.url)?.[1];
+    if (!path) return response.writeHead(404).end();
+    const { hostname, port } = new URL(console_);
+    const passed = http.request({ hostname, port, path, method: request.method, headers: request.headers }, (answer) =>
+      answer.pipe(response.writeHead(answer.statusCode, answer.headers)),
+    );
+    return request.pipe(passed.on("error", () => response.destroy()));
+  });
+  await new Promise((resolve) => proxy.listen(0, "127.0.0.1", resolve).unref());
+  return `http://127.0.0.1:${proxy.address().port}/tools/kafka/`;
 }
 
 const schema = (...fields) => ({ schema: JSON.stringify({ type: "record", name: "User", fields }) });
@@ -57,7 +79,7 @@ const features = {
     await page.getByRole("button", { name: "Send again" }).click();
     await page.getByLabel("Value", { exact: true }).fill("sent again");
     await page.getByRole("button", { name: "Send", exact: true }).click();
-    await see("Sent");
+    await see("Sent to partition");
     await page.getByRole("button", { name: "Close" }).click();
     await page.goto(`${console_}topic?name=orders&filter=again`);
     await see("sent again");
@@ -87,7 +109,7 @@ const features = {
     await see("Not compatible");
   },
   async "copy: the view as a command"(page, see) {
-    await page.goto(`${console_}topic?name=orders&filter=value.id=7`);
+    await page.goto(`${console_}topic?name=orders&start=oldest`);
     await page.locator(".bar summary", { hasText: "Copy as" }).click();
     await see("kafka-console-consumer.sh --bootstrap-server");
     await see("curl '");
@@ -115,6 +137,97 @@ const features = {
       await see(HTML);
       if ((await page.locator("img").count()) || (await page.title()) === "markup") throw new Error(`markup in ${view}`);
     }
+  },
+  async "json: folds, exact numbers, and a large value in parts"(page, see) {
+    await post("topics", { name: "large" });
+    const rows = JSON.stringify(Array.from({ length: 20000 }, (_, n) => ({ n })));
+    await post("records", { topic: "large", value: `{"total": 12345678901234567890.10, "inner": {"a": true}, "rows": ${rows}}` });
+    await page.goto(`${console_}topic?name=large&record=0.0`);
+    await page.locator(".json-number", { hasText: /^12345678901234567890\.10$/ }).waitFor();
+    await see("19,800 more items");
+    assert.ok((await page.locator(".json *").count()) < 3000);
+    await button(page, 'Fold "rows"').click();
+    await see("20,000 items");
+  },
+  async "columns: fields, kept in the address"(page) {
+    await page.goto(`${console_}topic?name=orders&filter=value.id=7`);
+    await page.locator("summary", { hasText: "Columns" }).click();
+    await page.getByLabel("value.name").check();
+    await page.waitForURL(/columns=value.name/);
+    await page.reload();
+    await page.locator("td.field", { hasText: /^Ann$/ }).waitFor();
+  },
+  async "link: an open record that is not among the newest"(page, see) {
+    const [{ partition, offset }] = (await get("records?topic=orders&filter=value.id=7")).records;
+    await page.goto(`${console_}topic?name=orders&record=${partition}.${offset}`);
+    await see("This record is not in the list below");
+    await page.locator(".apart .json").getByText('"id": 7,').waitFor();
+  },
+  async "transactions: open ones are marked until they end"(page, see) {
+    const now = await page.context().newPage();
+    await post("topics", { name: "payments" });
+    await now.goto(`${console_}now`);
+    await now.getByText("Waiting for records").waitFor();
+    transaction("begin");
+    await now.getByText("open transaction").waitFor();
+    await page.goto(`${console_}topic?name=payments&record=0.0`);
+    await see("do not get it yet");
+    await page.locator("tr.pending").waitFor();
+    transaction("abort");
+    await see("was aborted");
+    await page.locator("tr.aborted").getByText("aborted").waitFor();
+    await now.locator("tr.aborted").getByText("aborted").waitFor();
+  },
+  async "windows: seven are live, and a record still opens"(page, see) {
+    await post("topics", { name: "windows" });
+    const pages = [page];
+    while (pages.length < 7) pages.push(await page.context().newPage());
+    for (const each of pages) {
+      await each.goto(`${console_}topic?name=windows&live=1`);
+      await each.getByText("There are no records here.").waitFor();
+    }
+    await post("records", { topic: "windows", value: "for all" });
+    for (const each of pages) await each.getByText("for all").waitFor();
+    await page.getByText("for all").click();
+    await see("Send again");
+  },
+  async "proxy: under a path, with links, downloads and commands"(page, see) {
+    const root = await startProxy();
+    await page.goto(root);
+    await page.getByRole("link", { name: "windows" }).click();
+    await page.getByText("for all").click();
+    await page.waitForURL(`${root}console/topic?name=windows&record=0.0`);
+    await page.goto(`${root}console/topic/?name=windows&record=0.0`);
+    await see("Send again");
+    await page.locator("summary", { hasText: "Copy as" }).click();
+    await see(`curl '${root}api/records?topic=windows`);
+    await page.locator("summary", { hasText: "Export" }).click();
+    const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name: "CSV" }).click()]);
+    assert.match(require("node:fs").readFileSync(await download.path(), "utf8"), /for all/);
+  },
+  async "brokers: nodes, and settings with their sources"(page, see) {
+    await page.goto(`${console_}brokers`);
+    await see("active controller");
+    await page.getByRole("link", { name: "Broker 1" }).click();
+    await page.getByRole("row", { name: /^broker.rack .* east set at the start/ }).waitFor();
+  },
+  async "acls: create, find and delete"(page, see) {
+    await page.goto(`${console_}acls`);
+    await see("There are no ACLs yet.");
+    await button(page, "New ACL").click();
+    const dialog = page.getByRole("dialog");
+    await dialog.getByLabel("Principal").fill(HTML);
+    await dialog.getByRole("combobox", { name: "Match" }).selectOption("PREFIXED");
+    await dialog.getByRole("textbox", { name: "Name" }).fill("ord");
+    for (const name of ["read", "write"]) await dialog.getByRole("checkbox", { name }).check();
+    await button(page, "Create").click();
+    const row = page.getByRole("row", { name: `User:${HTML} allow write topic ord` });
+    await row.waitFor();
+    await page.goto(`${console_}acls?resource=orders`);
+    await row.getByRole("button", { name: "Delete" }).click();
+    await button(page, "Delete it?").click();
+    await row.waitFor({ state: "detached" });
+    assert.deepEqual((await get("acls")).acls.map((acl) => acl.operation), ["READ"]);
   },
   async "empty: with two clicks"(page, see) {
     await page.goto(`${console_}topic?name=orders`);

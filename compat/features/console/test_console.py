@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from confluent_kafka import Producer
 
 from compat.clients.drive.build import node_package
 from compat.harness.kafka_jars import program
@@ -21,6 +22,7 @@ from compat.harness.waiting import wait_until, wait_until_ready
 from klamm.kproto import errors
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
+from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.testing.wire import WireClient
 
 HERE = Path(__file__).resolve().parent
@@ -33,6 +35,8 @@ def console(directory: Path) -> Iterator[dict[str, Any]]:
     ready = directory / "ready.json"
     command = [sys.executable, "-m", "klamm", "start", "--memory", "--port", "0", "--ready-file", str(ready)]
     command += ["--console", "0", "--registry", "0"]
+    for setting in (f"authorizer.class.name={STANDARD_AUTHORIZER}", "super.users=User:ANONYMOUS", "broker.rack=east"):
+        command += ["--override", setting]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
         try:
             yield wait_until_ready(process, ready)
@@ -70,6 +74,16 @@ def waiting_member(bootstrap: str) -> Iterator[None]:
         yield
 
 
+def transact(producer: Producer, step: str) -> None:
+    if step == "abort":
+        producer.abort_transaction(60)
+        return
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    producer.produce("payments", b"a long value " * 100)
+    producer.flush(60)
+
+
 @pytest.mark.needs("node", "npm", "chromium")
 @pytest.mark.timeout(600)
 def test_features(tmp_path: Path) -> None:
@@ -80,8 +94,14 @@ def test_features(tmp_path: Path) -> None:
         assert chromium is not None
         command = [program("node"), "features.js", ready["console"], chromium, str(folder)]
         command += ["looks"] if SCREENSHOTS in os.environ else []
-        done = subprocess.run(command, cwd=package, capture_output=True, text=True, check=False, timeout=500)
-    assert done.returncode == 0, done.stderr
-    results = [json.loads(line) for line in done.stdout.splitlines()]
+        producer = Producer({"bootstrap.servers": ready["bootstrap_servers"], "transactional.id": "payments"})
+        results = []
+        with subprocess.Popen(command, cwd=package, stdout=subprocess.PIPE, text=True) as browser:
+            for line in map(json.loads, browser.stdout or ()):
+                if "do" in line:
+                    transact(producer, line["do"])
+                else:
+                    results.append(line)
+    assert browser.returncode == 0
     assert [result for result in results if "error" in result] == []
-    assert len(results) == 13
+    assert len(results) == 21

@@ -2,7 +2,10 @@
 
 import { useCallback, useEffect, useRef, useState } from "./vendor/preact-htm.js";
 
-const ROOT = "/console/";
+// A proxy may serve klamm under a path, so all addresses are relative to that of the page, /console/VIEW.
+export const url = (path) => new URL(`..${path}`, location.href).href;
+
+const JSON_TYPE = { "Content-Type": "application/json" };
 
 export function query(parameters) {
   const found = new URLSearchParams();
@@ -22,33 +25,43 @@ async function checked(response) {
   throw new Error(body.error || body.message || `${response.status} ${response.statusText}`);
 }
 
-export const get = async (path, signal) => checked(await fetch(path, { signal }));
+export const get = async (path, signal) => checked(await fetch(url(path), { signal }));
 
 export async function send(path, value, method = "POST") {
   const body = value === undefined ? undefined : JSON.stringify(value);
-  return checked(await fetch(path, { method, body, headers: { "Content-Type": "application/json" } }));
+  return checked(await fetch(url(path), { method, body, headers: JSON_TYPE }));
 }
 
-// Call `onEvent(name, value)` for each event of a stream, until it ends.
-export async function stream(path, onEvent, signal) {
-  const response = await fetch(path, { signal });
-  if (!response.ok) return checked(response);
-  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-  let rest = "";
-  for (;;) {
-    const { done, value } = await reader.read();
-    if (done) return undefined;
-    const events = (rest + value).split("\n\n");
-    rest = events.pop();
-    for (const event of events) {
-      const [, name, data] = /^event: (.*)\ndata: (.*)$/s.exec(event) || [];
-      if (name) onEvent(name, JSON.parse(data));
+export const reasonOf = (error) => (error instanceof TypeError ? "no connection to klamm" : error.message);
+
+const FIRST_PAUSE_MS = 10;
+
+// Call `onEvent(name, value)` for each event of a stream, until it ends. Short requests collect the events: a browser has
+// only six connections for all of its windows. The pauses between them grow to `pauseMs`.
+export async function stream(path, onEvent, signal, pauseMs = 250) {
+  let poll = await send("/api/polls", { path });
+  const body = JSON.stringify({ id: poll.id });
+  const end = () => poll.done || fetch(url("/api/polls/end"), { method: "POST", body, headers: JSON_TYPE, keepalive: true }).catch(() => {});
+  addEventListener("pagehide", end);
+  try {
+    for (let pause = FIRST_PAUSE_MS; !signal.aborted; pause = Math.min(pause * 1.5, pauseMs)) {
+      for (const event of poll.events.split("\n\n")) {
+        const [, name, data] = /^event: (.*)\ndata: (.*)$/s.exec(event) || [];
+        if (name) onEvent(name, JSON.parse(data));
+      }
+      if (poll.done) return;
+      const isBehind = poll.events.length > 100000;
+      if (!isBehind) await new Promise((resolve) => setTimeout(resolve, pause));
+      if (!signal.aborted) poll = await send("/api/polls/next", { id: poll.id });
     }
+  } finally {
+    removeEventListener("pagehide", end);
+    end();
   }
 }
 
 // A stream while the page is visible. It connects again after an error. `key` null: none.
-export function useStream(key, onEvent) {
+export function useStream(key, onEvent, pauseMs) {
   const latest = useRef(onEvent);
   latest.current = onEvent;
   const [problem, setProblem] = useState("");
@@ -60,10 +73,10 @@ export function useStream(key, onEvent) {
       if (document.hidden || abort) return;
       const current = (abort = new AbortController());
       try {
-        await stream(key, (name, value) => (setProblem(""), latest.current(name, value)), current.signal);
+        await stream(key, (name, value) => (setProblem(""), latest.current(name, value)), current.signal, pauseMs);
       } catch (error) {
         if (current.signal.aborted) return;
-        setProblem(error instanceof TypeError ? "no connection to klamm" : error.message);
+        setProblem(reasonOf(error));
       }
       if (abort !== current) return;
       abort = null;
@@ -95,7 +108,7 @@ export function useLive(paths, every = 2000) {
     if (name === "error") return;
     const path = paths[Number(name)];
     setValues((before) => ({ ...before, [path]: value }));
-  });
+  }, every / 2);
   const found = paths.map((path) => values[path]);
   const failed = found.find((value) => value && value.error);
   const reload = useCallback(() => setRound((before) => before + 1), []);
@@ -123,10 +136,10 @@ export function useLoaded(path) {
 
 const listeners = new Set();
 
-export const address = (view, parameters = {}) => `${ROOT}${view}${query(parameters)}`;
+export const address = (view, parameters = {}) => `${view}${query(parameters)}`;
 
 export function go(path, replaces = false) {
-  if (path !== location.pathname + location.search) history[replaces ? "replaceState" : "pushState"](null, "", path);
+  if (new URL(path, location.href).href !== location.href) history[replaces ? "replaceState" : "pushState"](null, "", path);
   for (const listener of listeners) listener();
 }
 
@@ -140,7 +153,7 @@ export function useAddress() {
     return () => (listeners.delete(changed), removeEventListener("popstate", changed));
   }, []);
   const parameters = Object.fromEntries(new URLSearchParams(location.search));
-  return [location.pathname.slice(ROOT.length).replace(/\/$/, "") || "topics", parameters];
+  return [location.pathname.split("/").pop() || "topics", parameters];
 }
 
 // Change some parameters of the address of a view.

@@ -1,6 +1,8 @@
 // The frame of all pages.
 
+import { AclsPage } from "./acls.js";
 import { address, useAddress, useLoaded } from "./api.js";
+import { BrokerPage, BrokersPage } from "./brokers.js";
 import { ConnectionsPage } from "./connections.js";
 import { isUtc, setUtc } from "./format.js";
 import { GroupPage } from "./group.js";
@@ -10,6 +12,7 @@ import { Link } from "./parts.js";
 import { RebalancesPage } from "./rebalances.js";
 import { SchemaPage } from "./schema.js";
 import { SchemasPage } from "./schemas.js";
+import { server } from "./snippets.js";
 import { TopicPage } from "./topic.js";
 import { TopicsPage } from "./topics.js";
 import { html, render, useEffect, useState } from "./vendor/preact-htm.js";
@@ -21,6 +24,9 @@ const VIEWS = {
   group: GroupPage,
   schemas: SchemasPage,
   schema: SchemaPage,
+  brokers: BrokersPage,
+  broker: BrokerPage,
+  acls: AclsPage,
   now: NowPage,
   rebalances: RebalancesPage,
   connections: ConnectionsPage,
@@ -29,18 +35,20 @@ const MENU = [
   ["topics", "Topics"],
   ["groups", "Groups"],
   ["schemas", "Schemas"],
+  ["brokers", "Brokers"],
+  ["acls", "ACLs"],
   ["now", "Everything, now"],
   ["rebalances", "Rebalances"],
   ["connections", "Who is blocked?"],
 ];
-const PARENTS = { topic: "topics", group: "groups", schema: "schemas" };
+const PARENTS = { topic: "topics", group: "groups", schema: "schemas", broker: "brokers" };
 
 function App() {
   const [view, parameters] = useAddress();
   const [cluster] = useLoaded("/api/cluster");
   const [isUtcShown, setShown] = useState(isUtc());
   const Page = VIEWS[view];
-  const name = parameters.name || parameters.id || parameters.subject;
+  const name = view === "broker" ? `Broker ${parameters.id}` : parameters.name || parameters.id || parameters.subject;
   useEffect(() => {
     const entry = MENU.find(([key]) => key === (PARENTS[view] || view));
     document.title = `${name || (entry ? entry[1] : view)} – klamm`;
@@ -57,9 +65,7 @@ function App() {
       </nav>
       <footer>
         ${cluster && html`<span title=${`Cluster ${cluster.cluster}`}>Kafka ${cluster.kafka}</span>
-          ${cluster.brokers.map((broker) => html`<span class=${broker.active ? "" : "bad"}>
-            Broker ${broker.id}: ${Object.values(broker.listeners)[0]}
-          </span>`)}`}
+          <span class="text">${server(cluster)}</span>`}
         <button class="plain" onClick=${changeTimes}>Times: ${isUtcShown ? "UTC" : "local"}</button>
       </footer>
     </aside>

@@ -1,7 +1,7 @@
 // One group: its members, partitions and lag, why it rebalanced, and its offsets.
 
 import { address, api, change, go, send, useLive } from "./api.js";
-import { duration, number, plural } from "./format.js";
+import { duration, isUtc, number, plural } from "./format.js";
 import { State } from "./groups.js";
 import { CopyAs, Danger, Dialog, Empty, Link, Menu, Problem, Select, Tabs } from "./parts.js";
 import { Rebalances } from "./rebalances.js";
@@ -133,7 +133,7 @@ function Reset({ group, topics, cluster, onClose }) {
         <datalist id="topics">${topics.map((name) => html`<option value=${name} />`)}</datalist>
         <${Select} label="Position" value=${kind} options=${POSITIONS} onChange=${(next) => (setKind(next), setValue(""))} />
         ${kind === "time" && html`<input type="datetime-local" step="1" aria-label="Time"
-          onInput=${(event) => setValue(String(Date.parse(event.currentTarget.value) || ""))} />`}
+          onInput=${(event) => setValue(String(Date.parse(event.currentTarget.value + (isUtc() ? "Z" : "")) || ""))} />`}
         ${["offset", "by"].includes(kind) && html`<input type="number" aria-label="Number" value=${value} onInput=${changed(setValue)} />`}
       </div>
       <${Problem} text=${state.problem} />

@@ -5,6 +5,7 @@ import { number, time } from "./format.js";
 import { Check, CopyAs, Empty, Link, Problem, Search, Time } from "./parts.js";
 import { Part } from "./records.js";
 import { curl } from "./snippets.js";
+import { Mark, useTransactions } from "./transactions.js";
 import { html, useState } from "./vendor/preact-htm.js";
 
 const SHOWN_MAX = 500;
@@ -21,6 +22,7 @@ export function NowPage({ parameters }) {
     else if (name === "error") setProblem(value.error);
     else if (name === "rows") setRows((before) => [...value.reverse(), ...before].slice(0, SHOWN_MAX));
   });
+  const stateOf = useTransactions(rows);
   const set = (changes) => (setRows([]), change("now", parameters, changes));
   return html`<header class="head">
       <h1>Everything, now</h1>
@@ -37,21 +39,21 @@ export function NowPage({ parameters }) {
     </div>
     <${Problem} text=${problem || lost} />
     ${rows.length
-      ? html`<div class="scroll"><table class="now"><tbody>${rows.map((row) => html`<${Row} row=${row} />`)}</tbody></table></div>`
+      ? html`<div class="scroll"><table class="now"><tbody>${rows.map((row) => html`<${Row} row=${row} state=${stateOf(row)} />`)}</tbody></table></div>`
       : !problem && !lost && html`<${Empty}>${isReady ? "Waiting for records, groups and topics …" : "Connecting …"}<//>`}`;
 }
 
-function Row({ row }) {
+function Row({ row, state }) {
   const at = row.timestamp === undefined ? row.time : row.timestamp;
   const first = html`<td><${Time} ms=${at} /></td>`;
   if (row.type === "record") {
     const record = `${row.partition}.${row.offset}`;
     const to = address("topic", { name: row.topic, record, start: `offset:${row.offset}`, partitions: row.partition });
-    return html`<tr>${first}
+    return html`<tr class=${state}>${first}
       <td class="name"><${Link} to=${to}>${row.topic}-${row.partition} @${row.offset}<//></td>
       <td class="name from">${row.client && html`from <b>${row.client}</b>`}</td>
       <td class="data"><${Part} part=${row.key} /></td>
-      <td class="data"><${Part} part=${row.value} />${row.transaction && html`<span class="tag bad">${row.transaction}</span>`}</td>
+      <td class="data"><${Mark} state=${state} /><${Part} part=${row.value} /></td>
     </tr>`;
   }
   if (row.type === "more") {

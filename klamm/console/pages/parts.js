@@ -27,7 +27,10 @@ export function Search({ value, onChange, placeholder, wide, label }) {
   const [text, setText] = useState(value || "");
   const timer = useRef(0);
   useEffect(() => setText(value || ""), [value]);
-  const report = (next) => (clearTimeout(timer.current), next !== (value || "") && onChange(next));
+  useEffect(() => () => clearTimeout(timer.current), []);
+  const latest = useRef(onChange); // the address may change during the pause
+  latest.current = onChange;
+  const report = (next) => (clearTimeout(timer.current), next !== (value || "") && latest.current(next));
   const typed = (event) => {
     const next = event.currentTarget.value;
     setText(next);
@@ -77,37 +80,48 @@ export function Danger({ children, question, onClick }) {
   </button>`;
 }
 
-// A menu that closes after a click inside or outside.
+// A menu that closes after a click inside or outside. Its content exists only while it is open.
 export function Menu({ title, children }) {
   const element = useRef(null);
+  const [isOpen, setOpen] = useState(false);
   useEffect(() => {
     const close = (event) => {
       const menu = element.current;
-      if (menu && menu.open && !menu.contains(event.target)) menu.open = false;
+      if (menu && menu.open && !event.composedPath().includes(menu)) menu.open = false;
     };
     document.addEventListener("click", close);
     return () => document.removeEventListener("click", close);
   }, []);
-  return html`<details class="menu" ref=${element}>
+  return html`<details class="menu" ref=${element} ontoggle=${(event) => setOpen(event.currentTarget.open)}>
     <summary>${title}</summary>
-    <div onClick=${(event) => event.target.closest("[data-closes]") && (element.current.open = false)}>${children}</div>
+    ${isOpen && html`<div onClick=${(event) => event.target.closest("[data-closes]") && (element.current.open = false)}>${children}</div>`}
   </details>`;
+}
+
+// Over HTTP, browsers have `navigator.clipboard` only for localhost.
+async function toClipboard(text) {
+  if (navigator.clipboard) return navigator.clipboard.writeText(text);
+  const write = (event) => (event.preventDefault(), event.clipboardData.setData("text/plain", text));
+  document.addEventListener("copy", write, { once: true });
+  return document.execCommand("copy");
 }
 
 export function Copy({ text, children }) {
   const [isDone, setDone] = useState(false);
   const copy = async () => {
-    await navigator.clipboard.writeText(text);
+    await toClipboard(text);
     setDone(true);
     setTimeout(() => setDone(false), 1200);
   };
-  return html`<button onClick=${copy} title=${text}>${isDone ? "Copied" : children}</button>`;
+  return html`<button type="button" onClick=${copy}>${isDone ? "Copied" : children}</button>`;
 }
 
+export const Snippets = ({ items }) => items.map(([name, text]) => html`<div class="snippet" title=${text.slice(0, 2000)}>
+  <${Copy} text=${text}>${name}<//><code>${text.slice(0, 300)}</code>
+</div>`);
+
 // "As curl", "as Python" and so on: the same view from a program.
-export const CopyAs = ({ items }) => html`<${Menu} title="Copy as">
-  ${items.map(([name, text]) => html`<div class="snippet"><${Copy} text=${text}>${name}<//><code>${text}</code></div>`)}
-<//>`;
+export const CopyAs = ({ items }) => html`<${Menu} title="Copy as"><${Snippets} items=${items} /><//>`;
 
 export function Dialog({ title, onClose, children }) {
   const element = useRef(null);

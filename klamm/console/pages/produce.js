@@ -1,114 +1,142 @@
 // Sends records, new ones or an existing one again.
 
-import { api, send, useLoaded } from "./api.js";
-import { number, plural, pretty } from "./format.js";
-import { CopyAs, Dialog, Problem, Select } from "./parts.js";
+import { address, api, send, useLoaded } from "./api.js";
+import { bodyOf, draftOf, isOriginal, newDraft, withSchema } from "./draft.js";
+import { number, plural } from "./format.js";
+import { Dialog, Link, Menu, Problem, Select, Snippets } from "./parts.js";
+import { recordPath } from "./record.js";
 import { forProducing } from "./snippets.js";
 import { html, useEffect, useState } from "./vendor/preact-htm.js";
 
-const FORMATS = [
-  ["text", "text"],
-  ["json", "JSON"],
-  ["schema", "with schema"],
-  ["long", "long"],
-  ["int", "int"],
-  ["base64", "base64"],
-  ["hex", "hex"],
-  ["null", "null"],
-];
+const PLAIN = ["text", "json", "short", "int", "long", "float", "double", "uuid", "hex", "base64", "null"];
+export const FORMATS = PLAIN.map((format) => [format, format === "json" || format === "uuid" ? format.toUpperCase() : format]);
+const NO_SCHEMAS = { key: [], value: [] };
 
-// A part of an existing record in a form that can be edited; its bytes if there is none.
-export function editable(part, raw) {
-  if (part.kind === "null") return { format: "null", text: "" };
-  if (part.schema != null && !part.problem && !["bytes", "text", "int", "long"].includes(part.kind)) {
-    return { format: "schema", schema: part.schema, text: pretty(part.text), like: raw };
-  }
-  if (!part.size) return { format: "base64", text: "" }; // an empty text would stand for null in a key
-  if (part.kind === "json") return { format: "text", text: part.text };
-  return ["text", "int", "long"].includes(part.kind) ? { format: part.kind, text: part.text } : { format: "base64", text: raw };
-}
-
-const NEW = { key: { format: "text", text: "" }, value: { format: "text", text: "" }, headers: [] };
-
-export function Produce({ topic, from, cluster, onClose }) {
-  const [partition, offset] = from.includes(".") ? from.split(".") : [];
-  const [record, problem] = useLoaded(offset ? api("record", { topic, partition, offset }) : null);
-  const [fields, setFields] = useState(offset ? null : { ...NEW, partition: "", copies: 1 });
-  const [result, setResult] = useState({});
-  useEffect(() => {
-    if (!record) return;
-    const headers = record.headers.map(([name, text], index) => [name, text === null ? null : { format: "base64", text: record.raw.headers[index][1], shown: text }]);
-    setFields({
-      key: editable(record.key, record.raw.key),
-      value: editable(record.value, record.raw.value),
-      headers,
-      partition: String(record.partition),
-      copies: 1,
-    });
-  }, [record]);
-  if (!fields) return html`<${Dialog} title="Send again" onClose=${onClose}><${Problem} text=${problem} /><//>`;
-  const set = (changes) => setFields({ ...fields, ...changes });
-  const clean = (part) => (part === null || part.format === "null" ? null : part);
-  const body = {
-    topic,
-    key: fields.key.format === "text" && !fields.key.text ? null : clean(fields.key),
-    value: clean(fields.value),
-    headers: fields.headers.filter(([name]) => name).map(([name, part]) => [name, part && { format: part.format, text: part.text }]),
-    partition: fields.partition === "" ? null : Number(fields.partition),
-    copies: Number(fields.copies) || 1,
-  };
-  const produce = async (event) => {
-    event.preventDefault();
-    try {
-      const sent = await send("/api/records", body);
-      setResult({ sent });
-    } catch (error) {
-      setResult({ problem: error.message });
-    }
-  };
-  return html`<${Dialog} title=${offset ? `Send ${partition}@${offset} again` : `Produce to ${topic}`} onClose=${onClose}>
-    <form class="fields" onSubmit=${produce}
-      onKeyDown=${(event) => event.key === "Enter" && (event.ctrlKey || event.metaKey) && event.currentTarget.requestSubmit()}>
-      <${Part} title="Key" part=${fields.key} rows="1" onChange=${(key) => set({ key })} />
-      <${Part} title="Value" part=${fields.value} rows="9" isFirst onChange=${(value) => set({ value })} />
-      <${Headers} headers=${fields.headers} onChange=${(headers) => set({ headers })} />
-      <div class="row">
-        <label>Partition <input type="number" min="0" placeholder="by key" value=${fields.partition}
-          onInput=${(event) => set({ partition: event.currentTarget.value })} /></label>
-        <label title="{{n}} in key and value is the number of the copy">Copies <input type="number" min="1" max="100000"
-          value=${fields.copies} onInput=${(event) => set({ copies: event.currentTarget.value })} /></label>
-      </div>
-      <${Problem} text=${result.problem} />
-      ${result.sent && html`<p class="done" role="status">${result.sent.count > 1 ? `${plural(result.sent.count, "record")} sent, the last one` : "Sent"}
-        to partition ${result.sent.partition} at offset ${number(result.sent.offset)}</p>`}
-      <div class="actions"><${CopyAs} items=${forProducing(cluster, body)} /><button class="main">Send</button></div>
-    </form>
+// `from`: the partition and offset of a record to send again, such as 2.15.
+export function Produce({ parameters, from, cluster, onClose }) {
+  const topic = parameters.name;
+  const isAgain = from.includes(".");
+  const [record, problem] = useLoaded(isAgain ? recordPath(parameters, from) : null);
+  const [loaded, failure] = useLoaded(api("topic/schemas", { name: topic }));
+  const schemas = failure ? NO_SCHEMAS : loaded;
+  const title = isAgain ? `Send ${topic}-${from.replace(".", " @")} again` : `Produce to ${topic}`;
+  return html`<${Dialog} title=${title} onClose=${onClose}>
+    ${schemas && (record || !isAgain)
+      ? html`<${Form} topic=${topic} record=${record} schemas=${schemas} cluster=${cluster}
+          notice=${failure && `The schemas of this topic are not available: ${failure}`} />`
+      : html`<div class="fields"><${Problem} text=${problem} /></div>`}
   <//>`;
 }
 
-const Part = ({ title, part, rows, isFirst, onChange }) => html`<div class="part">
-  <div class="row">
-    <span>${title}</span>
-    <${Select} label=${`Format of the ${title.toLowerCase()}`} value=${part.format} options=${FORMATS}
-      onChange=${(format) => onChange({ ...part, format })} />
-    ${part.format === "schema" && html`<label>schema id <input type="number" min="1" value=${part.schema}
-      onInput=${(event) => onChange({ ...part, schema: Number(event.currentTarget.value) })} /></label>`}
-  </div>
-  ${part.format !== "null" && html`<textarea rows=${rows} spellcheck="false" aria-label=${title} autofocus=${isFirst}
-    value=${part.text} onInput=${(event) => onChange({ ...part, text: event.currentTarget.value })}></textarea>`}
-</div>`;
+function Form({ topic, record, schemas, cluster, notice }) {
+  const [draft, setDraft] = useState(() => (record ? draftOf(record) : newDraft(schemas)));
+  const [result, setResult] = useState({});
+  const set = (changes) => {
+    setDraft((before) => ({ ...before, ...changes }));
+    setResult((before) => (before.isSending ? before : {}));
+  };
+  const body = bodyOf(topic, draft);
+  const produce = async (event) => {
+    event.preventDefault();
+    if (result.isSending) return;
+    setResult({ isSending: true });
+    setResult(await send("/api/records", body).then((sent) => ({ sent }), (error) => ({ problem: error.message })));
+  };
+  const { sent } = result;
+  return html`<form class="fields" onSubmit=${produce}
+    onKeyDown=${(event) => event.key === "Enter" && (event.ctrlKey || event.metaKey) && event.currentTarget.requestSubmit()}>
+    ${notice && html`<p class="notice">${notice}</p>`}
+    <${Part} title="Key" part=${draft.key} choices=${schemas.key} cluster=${cluster} onChange=${(key) => set({ key })} />
+    <${Part} title="Value" part=${draft.value} choices=${schemas.value} cluster=${cluster} onChange=${(value) => set({ value })} />
+    <${Headers} headers=${draft.headers} onChange=${(headers) => set({ headers })} />
+    <div class="row">
+      <label>Partition <input type="number" min="0" placeholder="by key" value=${draft.partition}
+        onInput=${(event) => set({ partition: event.currentTarget.value })} /></label>
+      <label>Copies <input type="number" min="1" max="100000"
+        value=${draft.copies} onInput=${(event) => set({ copies: event.currentTarget.value })} /></label>
+      ${body.copies > 1 && html`<small>{{n}} in what you type is the number of the copy</small>`}
+    </div>
+    <${Problem} text=${result.problem} />
+    <div class="actions">
+      ${sent && html`<span class="done grow" role="status">
+        ${sent.count > 1 ? `${plural(sent.count, "record")} sent, the last one` : "Sent"} to${" "}
+        <${Link} to=${address("topic", { name: topic, record: `${sent.partition}.${sent.offset}` })}>
+          partition ${sent.partition} at offset ${number(sent.offset)}<//></span>`}
+      <${Menu} title="Copy as"><${Encoded} body=${body} cluster=${cluster} /><//>
+      <button class="main" disabled=${result.isSending}>Send</button>
+    </div>
+  </form>`;
+}
+
+// Commands for the bytes that the console would send.
+function Encoded({ body, cluster }) {
+  const request = JSON.stringify(body);
+  const [state, setState] = useState({});
+  useEffect(() => {
+    let isCurrent = true;
+    send("/api/records/encode", body).then(
+      (encoded) => isCurrent && setState({ request, items: forProducing(cluster, body, encoded) }),
+      (error) => isCurrent && setState({ request, problem: error.message }),
+    );
+    return () => (isCurrent = false);
+  }, [request]);
+  if (state.request !== request) return html`<span class="dim">Encoding …</span>`;
+  return state.items ? html`<${Snippets} items=${state.items} />` : html`<${Problem} text=${state.problem} />`;
+}
+
+const KINDS = { avro: "Avro", protobuf: "Protobuf", json: "JSON Schema", "json schema": "JSON Schema" };
+const nameOf = ({ subject, version, kind, message }) => `${message ? `${message} of ` : ""}${subject} v${version} (${KINDS[kind.toLowerCase()] || kind})`;
+// A record names only the context of its schema, and a choice the whole subject.
+const contextOf = (subject) => /^:\.[^:]+:/.exec(subject || "")?.[0] || "";
+const isChosen = (part, { id, subject, message }) =>
+  part.schema === id && (part.message || null) === message && contextOf(part.subject) === contextOf(subject);
+
+// `choices`: the schemas of the topic.
+function Part({ title, part, choices, cluster, onChange }) {
+  const isKey = title === "Key";
+  const hasSchema = part.format === "schema";
+  const index = hasSchema && !part.isById ? choices.findIndex((choice) => isChosen(part, choice)) : -1;
+  const example = index < 0 ? null : withSchema(choices[index]).text;
+  const options = [
+    ...choices.map((choice, at) => [String(at), nameOf(choice)]),
+    ...(hasSchema || cluster?.registry ? [["schema", "schema by id"]] : []),
+    ...FORMATS,
+  ];
+  const choose = (format) => {
+    const next = choices[format] ? withSchema(choices[format]) : { format, text: format === "schema" ? part.text : "" };
+    const isTyped = part.text && (part.text !== example || part.original);
+    onChange({ ...part, ...next, isById: format === "schema", text: isTyped ? part.text : next.text });
+  };
+  const field = (name, label, rest) => html`<input aria-label=${`${label} of the ${title.toLowerCase()}`} value=${part[name] ?? ""} ...${rest}
+    onInput=${({ currentTarget: { value } }) => onChange({ ...part, isById: true, [name]: value && name === "schema" ? Number(value) : value || undefined })} />`;
+  const rows = Math.min(Math.max(part.text.split("\n", 15).length, isKey ? 1 : 8), isKey ? 5 : 15);
+  return html`<div class="part">
+    <div class="row">
+      <span>${title}</span>
+      <${Select} label=${`Format of the ${title.toLowerCase()}`} value=${index < 0 ? part.format : String(index)} options=${options} onChange=${choose} />
+      ${hasSchema && index < 0 && html`
+        ${field("schema", "Schema id", { type: "number", min: 0, required: true, placeholder: "id" })}
+        ${field("message", "Protobuf message", { placeholder: "Protobuf message" })}
+        ${field("subject", "Subject or context", { placeholder: "subject or context" })}`}
+      ${example && example !== part.text && html`<button type="button" onClick=${() => onChange({ ...part, text: example })}>Example</button>`}
+      ${isOriginal(part) && html`<small>the original bytes</small>`}
+    </div>
+    ${part.format !== "null" && html`<textarea rows=${rows} spellcheck="false" aria-label=${title} autofocus=${!isKey}
+      placeholder=${isKey && part.format === "text" && !isOriginal(part) ? "no key" : ""}
+      value=${part.text} onInput=${(event) => onChange({ ...part, text: event.currentTarget.value })}></textarea>`}
+  </div>`;
+}
 
 function Headers({ headers, onChange }) {
-  const set = (index, header) => onChange(headers.map((each, at) => (at === index ? header : each)));
-  const text = (part) => (part === null ? "" : part.shown !== undefined ? part.shown : part.text);
+  const set = (index, changes) => onChange(headers.map((header, at) => (at === index ? { ...header, ...changes } : header)));
   return html`<div class="part">
     <div class="row"><span>Headers</span>
-      <button type="button" onClick=${() => onChange([...headers, ["", { format: "text", text: "" }]])}>Add</button></div>
-    ${headers.map(([name, part], index) => html`<div class="row">
-      <input aria-label="Name of the header" placeholder="name" value=${name}
-        onInput=${(event) => set(index, [event.currentTarget.value, part])} />
-      <input class="grow" aria-label="Value of the header" placeholder=${part === null ? "null" : "value"} value=${text(part)}
-        onInput=${(event) => set(index, [name, { format: "text", text: event.currentTarget.value }])} />
+      <button type="button" onClick=${() => onChange([...headers, { name: "", format: "text", text: "" }])}>Add</button></div>
+    ${headers.map(({ name, format, text }, index) => html`<div class="row header">
+      <input aria-label="Name of the header" placeholder="name" value=${name} onInput=${(event) => set(index, { name: event.currentTarget.value })} />
+      <input class="grow" aria-label="Value of the header" placeholder=${format === "null" ? "null" : "value"} value=${format === "null" ? "" : text}
+        onInput=${(event) => set(index, { format: format === "null" ? "text" : format, text: event.currentTarget.value })} />
+      <${Select} label="Format of the header" value=${format} options=${FORMATS} onChange=${(next) => set(index, { format: next })} />
       <button type="button" class="plain" aria-label="Remove the header"
         onClick=${() => onChange(headers.filter((_, at) => at !== index))}>✕</button>
     </div>`)}

@@ -5,6 +5,7 @@ import { difference } from "./difference.js";
 import { pretty } from "./format.js";
 import { Copy, CopyAs, Danger, Dialog, Link, Problem, Select } from "./parts.js";
 import { curl } from "./snippets.js";
+import { Tree } from "./tree.js";
 import { html, useEffect, useState } from "./vendor/preact-htm.js";
 
 const ROOT = "/api/registry";
@@ -58,7 +59,7 @@ export function SchemaPage({ parameters }) {
       <${Copy} text=${shown.schema}>Copy<//></p>`}
     ${shown && (compare && other
       ? html`<pre class="code">${difference(text(other), text(shown)).map(([sign, line]) => html`<span class=${sign === "+" ? "added" : sign === "-" ? "removed" : ""}>${`${sign} ${line}\n`}</span>`)}</pre>`
-      : html`<pre class="code">${text(shown)}</pre>`)}
+      : shown.schemaType === "PROTOBUF" ? html`<pre class="code">${shown.schema}</pre>` : html`<div class="code"><${Tree} text=${shown.schema} /></div>`)}
     ${create && shown && html`<${NewVersion} subject=${subject} latest=${shown} onClose=${(isRegistered) => {
       set({ create: null, version: isRegistered ? null : parameters.version });
       reload();

@@ -1,6 +1,6 @@
 // The subjects of the Schema Registry.
 
-import { address, change, useLoaded } from "./api.js";
+import { address, change, query, useLoaded } from "./api.js";
 import { number } from "./format.js";
 import { CopyAs, Empty, Link, Problem, Search } from "./parts.js";
 import { NewVersion } from "./schema.js";
@@ -10,10 +10,10 @@ import { html } from "./vendor/preact-htm.js";
 const SHOWN_MAX = 500;
 
 export function SchemasPage({ parameters, cluster }) {
-  const { search = "", schema, create } = parameters;
+  const { search = "", schema, context, create } = parameters;
   const hasRegistry = !cluster || cluster.registry;
   const [subjects, problem] = useLoaded(hasRegistry ? "/api/registry/subjects" : null);
-  const [named, missing] = useLoaded(schema ? `/api/registry/schemas/ids/${encodeURIComponent(schema)}/versions` : null);
+  const [named, missing] = useLoaded(schema ? `/api/registry/schemas/ids/${encodeURIComponent(schema)}/versions${query({ subject: context })}` : null);
   const set = (changes) => change("schemas", parameters, changes);
   if (!hasRegistry) {
     return html`<h1>Schemas</h1><${Empty}>No Schema Registry runs here. Start it with <code>klamm start --registry</code>.<//>`;
@@ -28,7 +28,7 @@ export function SchemasPage({ parameters, cluster }) {
       </div>
     </header>
     <div class="bar">
-      <${Search} value=${search} placeholder="Find a subject" onChange=${(text) => set({ search: text, schema: null })} />
+      <${Search} value=${search} placeholder="Find a subject" onChange=${(text) => set({ search: text, schema: null, context: null })} />
     </div>
     <${Problem} text=${problem || missing} />
     ${rows.length > 0 && html`<div class="scroll"><table>

@@ -44,7 +44,7 @@ export function TopicPage({ parameters, cluster }) {
     </header>
     ${isKnown && html`<p class="facts">
       <span>${plural(topic.partitions, "partition")}</span>
-      <span>${plural(topic.records, "record")}</span>
+      <span title="Counted by offsets, so with the markers of transactions, and with what compaction has removed">${plural(topic.records, "record")}</span>
       <span>${size(topic.size)}</span>
       ${topic.rate != null && html`<span>${rate(topic.rate)} records/s</span>`}
       ${topic.records > 0 && html`<span>last record <${Ago} ms=${topic.last} /></span>`}
@@ -60,7 +60,7 @@ export function TopicPage({ parameters, cluster }) {
     ${tab === "partitions" && isKnown && html`<${Partitions} topic=${topic} parameters=${parameters} />`}
     ${tab === "groups" && html`<${Groups} name=${name} />`}
     ${tab === "settings" && html`<${Settings} name=${name} />`}
-    ${produce && html`<${Produce} topic=${name} from=${produce} cluster=${cluster}
+    ${produce && html`<${Produce} key=${produce} parameters=${parameters} from=${produce} cluster=${cluster}
       onClose=${() => change("topic", parameters, { produce: null })} />`}`;
 }
 
