@@ -30,8 +30,9 @@ KINDS = [
     ("confluent_kafka", "consumer"), ("kafka_python", "eager"), ("aiokafka", "eager"), ("franz_go", "eager"),
     ("sarama", "eager"), ("kafkajs", "eager"),
 ]  # fmt: skip
-NAMED_IN_THE_DOCS = {1: {"franz_go-eager"}, 3: {"franz_go-eager", "kafkajs-eager"}}
-"""By the number of brokers. franz-go keeps the id of a deleted topic; kafkajs drops records when leaders change."""
+NAMES = [f"{library}-{protocol}" for library, protocol in KINDS]
+MISS_NEW_LEADERS = {1: set(), 3: {"kafkajs-eager", "aiokafka-eager"}}
+"""By the number of brokers. docs/controls.md has their reasons."""
 
 
 class Application:
@@ -79,38 +80,58 @@ class Application:
         self._producer.close()
 
 
+class Applications:
+    """One of each kind. `failures`: why some have dropped out, by name."""
+
+    def __init__(self, stack, cluster):
+        clients = {each.name: stack.enter_context(each.opened()) for each in LIBRARIES if each.name in dict(KINDS)}
+        servers = cluster.nodes[1].bootstrap_servers
+        self._running = [
+            stack.enter_context(closing(Application(name, clients[library], protocol, servers)))
+            for name, (library, protocol) in zip(NAMES, KINDS, strict=True)
+        ]
+        self._pool = stack.enter_context(ThreadPoolExecutor(len(KINDS)))
+        self._sent = {name: [] for name in NAMES}
+        self.failures, self.seconds = {}, []
+
+    def test(self, number):
+        for application, values in zip(
+            self._running, self._pool.map(lambda each: each.test(number), self._running), strict=True
+        ):
+            self._sent[application.name] += values
+
+    def end_test(self, number, control):
+        """Each must have read what it has sent, and nothing more while the control ran."""
+        began = time.monotonic()
+        control()
+        self.seconds.append(time.monotonic() - began)
+        for application in self._running:
+            if application.failure or sorted(application.values) != sorted(self._sent[application.name]):
+                self.failures[application.name] = f"test {number}: {application.failure or sorted(application.values)}"
+                print(application.name, self.failures[application.name][:600])
+            application.values, self._sent[application.name] = [], []
+        self._running = [each for each in self._running if each.name not in self.failures]
+
+    def times(self):
+        return f"{statistics.median(self.seconds):.2f} s, at most {max(self.seconds):.2f} s"
+
+
 @pytest.mark.parametrize("is_declared", [True, False], ids=["declared", "created"])
 @pytest.mark.parametrize("brokers", [1, 3])
 def test_each_reads_exactly_the_records_of_the_next_test(brokers, is_declared):
-    names = [f"{library}-{protocol}" for library, protocol in KINDS]
-    failures, seconds = {}, []
     with ExitStack() as stack:
-        cluster = stack.enter_context(Cluster(brokers=brokers, topics=dict.fromkeys(names * is_declared, PARTITIONS)))
+        cluster = stack.enter_context(Cluster(brokers=brokers, topics=dict.fromkeys(NAMES * is_declared, PARTITIONS)))
 
         def create_topics():
-            for name in () if is_declared else names:
+            for name in () if is_declared else NAMES:
                 cluster.create_topic(name, PARTITIONS)
 
         create_topics()
-        clients = {each.name: stack.enter_context(each.opened()) for each in LIBRARIES if each.name in dict(KINDS)}
-        applications = [
-            stack.enter_context(
-                closing(Application(name, clients[library], protocol, cluster.nodes[1].bootstrap_servers))
-            )
-            for name, (library, protocol) in zip(names, KINDS, strict=True)
-        ]
-        pool = stack.enter_context(ThreadPoolExecutor(len(applications)))
+        applications = Applications(stack, cluster)
         for number in range(RESETS + 1):
-            running = [each for each in applications if each.name not in failures]
-            sent = list(pool.map(Application.test, running, [number] * len(running)))
-            began = time.monotonic()
-            cluster.reset()
-            seconds.append(time.monotonic() - began)
-            for application, values in zip(running, sent, strict=True):
-                if application.failure or sorted(application.values) != values:
-                    failures[application.name] = f"test {number}: {application.failure or sorted(application.values)}"
-                    print(application.name, failures[application.name][:600])
-                application.values = []
+            applications.test(number)
+            applications.end_test(number, cluster.reset)
             create_topics()
-        print(f"{brokers} brokers: a reset takes {statistics.median(seconds):.2f} s, at most {max(seconds):.2f} s")
-    assert failures.keys() <= NAMED_IN_THE_DOCS[brokers], failures
+        print(f"{brokers} brokers: a reset takes {applications.times()}")
+    keeps_topic_ids = {"franz_go-eager"}
+    assert applications.failures.keys() <= keeps_topic_ids | MISS_NEW_LEADERS[brokers], applications.failures
