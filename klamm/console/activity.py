@@ -15,9 +15,9 @@ if TYPE_CHECKING:
     from klamm.console.rebalances import Rebalances
     from klamm.console.record_filter import Test
     from klamm.console.request_observer import RequestObserver
-    from klamm.console.schemas import Schemas
     from klamm.metadata.image.image import MetadataDelta
     from klamm.runtime.steps import Work
+    from klamm.schemas.lookup import Schemas
 
 Json = dict[str, Any]
 

@@ -24,13 +24,13 @@ from klamm.console.rebalances import Rebalances
 from klamm.console.record_filter import parse_filter
 from klamm.console.records import Records
 from klamm.console.request_observer import RequestObserver
-from klamm.console.schemas import Schemas
 from klamm.console.topics import Topics
 from klamm.http.json_body import json_body
 from klamm.http.message import Response
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scope
+from klamm.schemas.lookup import Schemas
 
 if TYPE_CHECKING:
     from klamm.console.peers import Peers
@@ -62,6 +62,7 @@ class ConsoleApi:
         self._topics = topics = Topics(cluster)
         connections = Connections(broker, self._observer, peers)
         self._records = Records(cluster, self._schemas)
+        producing = Producing(self._schemas)
         rebalances = Rebalances(cluster, peers)
         self.activity = Activity(cluster, self._schemas, self._observer, rebalances, peers)
 
@@ -73,6 +74,7 @@ class ConsoleApi:
             "/api/topics": topics.page,
             "/api/topic": topics.describe,
             "/api/topic/settings": topics.settings,
+            "/api/topic/schemas": producing.schemas,
             "/api/records": self._records.page,
             "/api/record": self._records.one,
             "/api/groups": for_user(groups.page),
@@ -85,7 +87,8 @@ class ConsoleApi:
             "/api/acls": for_user(acls.page),
         }
         self._changes: dict[str, Operation] = {
-            "/api/records": for_user(Producing(self._schemas).produce),
+            "/api/records": for_user(producing.produce),
+            "/api/records/encode": producing.encode,
             "/api/topics": for_user(changes.create_topic),
             "/api/topic/delete": for_user(changes.delete_topic),
             "/api/topic/empty": for_user(changes.empty_topic),

@@ -9,14 +9,25 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from klamm.console.errors import ConsoleError
-from klamm.schemas.json_text import read_json
+from klamm.console.shown import NUMBERS, PARTS, SCHEMA_KINDS
+from klamm.schemas.exact_json import is_json
 
 Json = dict[str, Any]
 
-_FORMULA: Final = re.compile(r"\s*[=+\-@＝＋－＠]|[\t\r\n]")  # noqa: RUF001  # spreadsheets accept full-width signs
+_FORMULA: Final = re.compile(r"'*(\s*[=+\-@＝＋－＠]|[\t\r\n])")  # noqa: RUF001  # spreadsheets accept full-width signs
 _NUMBER: Final = re.compile(r"[-+]?\d+(\.\d+)?")
-_LINE_ENDS: Final = str.maketrans("\r\n", "  ")
-COLUMNS: Final = ("partition", "offset", "timestamp", "key", "value", "headers")
+COLUMNS: Final = (
+    "partition",
+    "offset",
+    "timestamp",
+    "key",
+    "value",
+    "headers",
+    "key_kind",
+    "value_kind",
+    "header_kinds",
+    "transaction",
+)
 
 
 def writer(kind: str) -> tuple[str, str, Callable[[Iterable[Json]], str]]:
@@ -29,7 +40,10 @@ def writer(kind: str) -> tuple[str, str, Callable[[Iterable[Json]], str]]:
 
 
 def csv_cell(text: str) -> str:
-    """A quoted text. One that a spreadsheet would execute as a formula begins with an apostrophe."""
+    """A quoted text. One that a spreadsheet would execute as a formula begins with an apostrophe.
+
+    So does one that looks like the result of that, which can therefore be undone.
+    """
     if _FORMULA.match(text) and not _NUMBER.fullmatch(text):
         text = f"'{text}"
     return '"' + text.replace('"', '""') + '"'
@@ -39,7 +53,9 @@ def _csv(rows: Iterable[Json]) -> str:
     return "".join(
         f"{row['partition']},{row['offset']},{_time(row['timestamp'])},"
         f"{csv_cell(row['key']['text'])},{csv_cell(row['value']['text'])},"
-        f"{csv_cell(json.dumps(row['headers'], ensure_ascii=False) if row['headers'] else '')}\r\n"
+        f"{csv_cell(json.dumps(row['headers'], ensure_ascii=False) if row['headers'] else '')},"
+        f"{row['key']['kind']},{row['value']['kind']},{' '.join(row.get('header_kinds', ()))},"
+        f"{row.get('transaction', '')}\r\n"
         for row in rows
     )
 
@@ -58,8 +74,8 @@ def _json_lines(rows: Iterable[Json]) -> str:
 
 def _line(row: Json) -> str:
     """Keys and values are JSON, not texts with JSON."""
-    fields = {name: _dumped(value) for name, value in row.items()}
-    fields |= {name: _value(row[name]) for name in ("key", "value")}
+    fields = {name: _value(value) if name in PARTS else _dumped(value) for name, value in row.items()}
+    fields |= {f"{name}_kind": _dumped(row[name]["kind"]) for name in PARTS}
     return "{" + ", ".join(f'"{name}": {text}' for name, text in fields.items()) + "}"
 
 
@@ -67,22 +83,10 @@ def _value(part: Json) -> str:
     kind, text = part["kind"], str(part["text"])
     if kind == "null":
         return "null"
-    if kind in ("text", "bytes"):
-        return _dumped(text)
-    try:
-        read_json(text)
-    except ValueError:
-        return _with_texts(text)
-    # As it is, so that numbers of any size stay exact. Line ends can only be between its tokens.
-    return text.translate(_LINE_ENDS)
-
-
-def _with_texts(text: str) -> str:
-    """JSON with NaN and infinite numbers as texts, as in Avro's JSON; all of it as a text if it is no JSON."""
-    try:
-        return _dumped(json.loads(text, parse_constant=str))
-    except (ValueError, RecursionError):
-        return _dumped(text)
+    if kind == "json" or kind in SCHEMA_KINDS.values() or (kind in (*NUMBERS, "internal") and is_json(text)):
+        # As it is, so that numbers of any size stay exact. Line ends can only be between its tokens.
+        return text.replace("\r", " ").replace("\n", " ")
+    return _dumped(json.loads(text, parse_constant=str) if kind == "internal" else text)
 
 
 def _dumped(value: Any) -> str:

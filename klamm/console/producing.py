@@ -1,28 +1,42 @@
-"""Appends records that are entered in the console."""
+"""Records that are entered in the console: the schemas to start from, their bytes, and their append."""
 
 from __future__ import annotations
 
 import binascii
-import json
+import struct
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import quote
+from uuid import UUID
 
 from klamm.client.producing import NewRecord, Producer
 from klamm.console.errors import ConsoleError
+from klamm.console.parameters import Parameters
+from klamm.console.shown import NUMBERS, PARTS, SCHEMA_KINDS
 from klamm.kproto.errors import KafkaError
+from klamm.runtime.steps import Pace
+from klamm.schemas.budget import Budget
+from klamm.schemas.exact_json import decimal_of, read_exact, write_exact
+from klamm.schemas.lookup import NoSchemaError, naming_header
+from klamm.schemas.values import real_number
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
-    from klamm.console.parameters import Parameters
-    from klamm.console.schemas import Schemas
     from klamm.runtime.steps import Work
+    from klamm.schemas.lookup import Form, Schemas
+    from klamm.schemas.values import Codec
 
 Json = dict[str, Any]
+Headers = tuple[tuple[str, bytes | None], ...]
 
 _COPIES_MAX: Final = 100_000
 _SENT_RECORDS: Final = 2000
 _SENT_BYTES: Final = 4 * 1024 * 1024
 """Copies are sent when there are so many."""
-_BYTES: Final = {"int": 4, "long": 8}
+_FORMATS: Final = ("text", "json", *NUMBERS, "uuid", "base64", "hex")
+_OF_SCHEMA: Final = ("subject", "message", "like")
+_OFFERS_MAX: Final = 50
 
 
 class Producing:
@@ -35,13 +49,14 @@ class Producing:
         chosen = [] if parameters.get("partition") in (None, "") else [parameters.number("partition")]
         topic = cluster.topic(parameters.text("topic"), *chosen)
         copies = parameters.number("copies", 1, 1, _COPIES_MAX)
-        headers = yield from self._headers(parameters.get("headers") or [])
+        entered = _Entered(self._schemas.fresh(), parameters, copies)
+        headers = yield from entered.headers()
         timestamp = parameters.number("timestamp", cluster.broker.kafka_clock.time_ms())
         producer, records, size = Producer(topic.name, 0), list[NewRecord](), 0
         for number in range(copies):
             copy = number if copies > 1 else None  # a record that is sent again can have this text itself
-            key = yield from self._data(parameters.get("key"), "key", copy)
-            value = yield from self._data(parameters.get("value"), "value", copy)
+            key = yield from entered.data(parameters.get("key"), "key", headers, copy)
+            value = yield from entered.data(parameters.get("value"), "value", headers, copy)
             index = chosen[0] if chosen else None
             if index is None and key is None:  # copies go to all partitions in turn
                 self._next += 1
@@ -58,17 +73,68 @@ class Producing:
                 yield
         return {"topic": topic.name, "count": copies, "partition": last.partition, "offset": last.offset}
 
-    def _headers(self, given: Any) -> Work[tuple[tuple[str, bytes | None], ...]]:
+    def encode(self, parameters: Parameters) -> Work[Json]:
+        """The bytes that `produce` would append, in base64."""
+        entered = _Entered(self._schemas.fresh(), parameters, 1)
+        headers = yield from entered.headers()
+        parts: Json = {"headers": [[name, as_base64(data)] for name, data in headers]}
+        for part in PARTS:
+            parts[part] = as_base64((yield from entered.data(parameters.get(part), part, headers)))
+        return parts
+
+    def schemas(self, parameters: Parameters) -> Work[Json]:
+        """The latest schemas for the keys and values of a topic, each with an example."""
+        topic, schemas = parameters.text("name"), self._schemas.fresh()
+        offers: Json = {part: [] for part in PARTS}
+        if not schemas.has_registry:
+            return offers
+        try:
+            subjects = yield from schemas.ask(f"/subjects?subjectPrefix={quote(f':*:{topic}-', safe='')}")
+        except NoSchemaError as error:
+            raise ConsoleError(error.status, str(error)) from None
+        endings = {subject: subject.rpartition(":")[2].removeprefix(f"{topic}-") for subject in subjects}
+        for subject in sorted(subjects, key=lambda name: (endings[name] not in PARTS, name.startswith(":")))[
+            :_OFFERS_MAX
+        ]:
+            with suppress(ValueError):
+                schema, version = yield from schemas.of_subject(subject)
+                about = {"id": schema.id, "subject": subject, "version": version, "kind": SCHEMA_KINDS[schema.kind]}
+                for _, codec in sorted(schema.codecs.items())[:_OFFERS_MAX]:
+                    if endings[subject] in (*PARTS, codec.name):  # TopicRecordNameStrategy adds the name
+                        message = codec.name if schema.kind == "PROTOBUF" else None
+                        offer = {**about, "message": message, "example": (yield from _example(schemas, codec))}
+                        offers["key" if endings[subject] == "key" else "value"].append(offer)
+        return offers
+
+
+def _example(schemas: Schemas, codec: Codec) -> Work[str]:
+    try:
+        return (yield from schemas.convert(lambda: write_exact(codec.example(), " "), 0))
+    except ValueError:  # it would be huge, or have no end
+        return "{}"
+
+
+class _Entered:
+    """Encodes the parts of a record, or of its copies. Raises ConsoleError."""
+
+    def __init__(self, schemas: Schemas, parameters: Parameters, copies: int) -> None:
+        self._schemas, self._parameters = schemas, parameters
+        self._budget = Budget(copies * len(parameters.request.body))
+
+    def headers(self) -> Work[Headers]:
+        given = self._parameters.get("headers") or []
         if not isinstance(given, list):
             raise ConsoleError(400, "headers must be a list of pairs")
-        headers = []
+        headers, pace = [], Pace()
         for item in given:
             if not isinstance(item, list) or len(item) != 2 or not isinstance(item[0], str):
                 raise ConsoleError(400, "a header must be a pair of a name and a value")
-            headers.append((item[0], (yield from self._data(item[1], f"header {item[0]}"))))
+            headers.append((item[0], (yield from self.data(item[1], f"header {item[0]}", ()))))
+            if pace.is_over():
+                yield
         return tuple(headers)
 
-    def _data(self, given: Any, name: str, copy: int | None = None) -> Work[bytes | None]:
+    def data(self, given: Any, name: str, headers: Headers, copy: int | None = None) -> Work[bytes | None]:
         """The bytes of `{"format": ..., "text": ...}`, a text, or null."""
         if given is None:
             return None
@@ -82,40 +148,71 @@ class Producing:
         if kind == "null":
             return None
         if kind == "schema":
-            return (yield from self._with_schema(given, text, name))
+            return (yield from self._with_schema(Parameters(given), text, name, headers))
+        if kind not in _FORMATS:
+            raise ConsoleError(400, f"unknown format {kind!r}: use {', '.join(_FORMATS)}, schema or null")
         try:
-            return _encoded(kind, text)
-        except (ValueError, OverflowError) as error:
+            return (yield from self._schemas.aside(lambda: _encoded(kind, text), len(text)))
+        except (ValueError, OverflowError, struct.error) as error:
             raise ConsoleError(400, f"{name} is not {kind}: {error}") from None
 
-    def _with_schema(self, given: Json, text: str, name: str) -> Work[bytes]:
-        schema_id = given.get("schema")
+    def _with_schema(self, given: Parameters, text: str, name: str, headers: Headers) -> Work[bytes]:
+        schemas, schema_id, topic = self._schemas, given.get("schema"), self._parameters.text("topic", "")
         if not isinstance(schema_id, int) or not 0 <= schema_id < 1 << 31:
             raise ConsoleError(400, f"{name}: schema must be the id of a schema")
-        if not self._schemas.has_registry:
+        if not schemas.has_registry:
             raise ConsoleError(400, "there is no Schema Registry; start klamm with --registry")
-        self._schemas.forget_missing()
-        codec = yield from self._schemas.load(schema_id)
-        if codec is None:
-            raise ConsoleError(404, f"there is no schema with the id {schema_id}")
+        subject, message, like = (given.text(field, "") if given.get(field) else "" for field in _OF_SCHEMA)
         try:
-            like = binascii.a2b_base64(given.get("like") or "")[5:]
-            return b"\0" + schema_id.to_bytes(4, "big") + codec.write(json.loads(text), like)
-        except (ValueError, RecursionError, TypeError) as error:
+            original, former = binascii.a2b_base64(like), None
+            with suppress(ValueError):
+                former = yield from schemas.of_record(topic, name, original, headers)
+            schema = yield from schemas.with_id(schema_id, subject or f"{topic}-{name}")
+            if (
+                former is not None
+                and not message
+                and former.codec.name in (each.name for each in schema.codecs.values())
+            ):
+                message = former.codec.name
+            form = schema.form(message)
+            if former is not None and former.schema.id == schema_id and former.codec.name == form.codec.name:
+                form = former if not subject or former.schema.context == schema.context else form
+            if form is not former and naming_header(name, headers):
+                raise ValueError(f"the header __{name}_schema_id names another schema or message")
+            work = partial(_written, form, text, original if form is former and like else None)
+            return (yield from schemas.convert(work, len(text) + len(original), self._budget))
+        except NoSchemaError as error:
+            reason = f"there is no schema with the id {schema_id}" if error.status == 404 else str(error)
+            raise ConsoleError(error.status, reason) from None
+        except ValueError as error:
             raise ConsoleError(400, f"{name} does not match schema {schema_id}: {error}") from None
 
 
+def _written(form: Form, text: str, original: bytes | None) -> bytes:
+    """A value that was not edited keeps its bytes, also the order of its maps and the fields that its schema lacks."""
+    value = read_exact(text)
+    with suppress(ValueError):
+        if original is not None and write_exact(form.read(original, is_readable=True)) == write_exact(value):
+            return original
+    return form.write(value)
+
+
 def _encoded(kind: str, text: str) -> bytes:
-    """Raises ValueError."""
-    if kind == "text":
-        return text.encode("utf-8", "replace")
-    if kind == "json":
-        json.loads(text)
-        return text.encode("utf-8", "replace")
-    if kind in _BYTES:
-        return int(text).to_bytes(_BYTES[kind], "big", signed=True)
+    if kind in ("float", "double"):
+        is_finite = decimal_of(text) is not None
+        return struct.pack(NUMBERS[kind], real_number(float(text) if is_finite else text, is_single=kind == "float"))
+    if kind in NUMBERS:
+        return int(text).to_bytes(struct.calcsize(NUMBERS[kind]), "big", signed=True)
+    if kind == "uuid":
+        return UUID(text.strip()).bytes
     if kind == "base64":
         return binascii.a2b_base64(text, strict_mode=True)
     if kind == "hex":
         return bytes.fromhex(text)
-    raise ConsoleError(400, f"unknown format {kind!r}: use text, json, int, long, base64, hex, schema or null")
+    if kind == "json":
+        read_exact(text)
+    return text.encode()
+
+
+def as_base64(data: bytes | None) -> str | None:
+    return None if data is None else binascii.b2a_base64(data, newline=False).decode()

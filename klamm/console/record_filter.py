@@ -5,18 +5,16 @@ All terms must match; `or` separates alternatives. A word without a field matche
 
 from __future__ import annotations
 
-import json
 import operator
 import re
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
+from datetime import UTC, datetime
+from decimal import Decimal
+from typing import Any, Final
 
 from klamm.console.errors import ConsoleError
-from klamm.console.shown import shown_record
-
-if TYPE_CHECKING:
-    from klamm.console.schemas import Schemas
-    from klamm.kproto.records import Record
+from klamm.console.shown import ShownRecord
+from klamm.schemas.exact_json import Quantity, decimal_of, write_exact
 
 _TERM: Final = re.compile(
     r"""\s*(?P<not>-)?
@@ -31,45 +29,11 @@ _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
     ">=": operator.ge,
     "<=": operator.le,
 }
-_BINARY: Final = (b"\0", b"\xff")
-"""The first byte of values with a schema, and of numbers: their text is not in their bytes."""
 _MISSING: Final = object()
+_NUMBER: Final = re.compile(r"-?(\d{1,300}|\d{0,300}\.\d{1,300})([eE][-+]?\d{1,3})?")
+_DAY: Final = re.compile(r"\d{4}-\d\d-\d\d")
 
-
-class Candidate:
-    """A record that may match. Its key and value are decoded if a term needs them. Raises UnknownSchemaError."""
-
-    __slots__ = ("_json", "_schemas", "_shown", "partition", "record", "topic")
-
-    def __init__(self, topic: str, partition: int, record: Record, schemas: Schemas) -> None:
-        self.topic, self.partition, self.record, self._schemas = topic, partition, record, schemas
-        self._shown: tuple[str, str] | None = None
-        self._json: dict[int, Any] = {}
-
-    def data(self, part: int) -> bytes | None:
-        return self.record.value if part else self.record.key
-
-    def text(self, part: int) -> str:
-        """The text of the key (0) or value (1)."""
-        if self._shown is None:
-            key, value = shown_record(self.topic, self.record, self._schemas)
-            self._shown = key.text, value.text
-        return self._shown[part]
-
-    def json(self, part: int) -> Any:
-        """The JSON value of the key or value; its text if it is none."""
-        if part not in self._json:
-            data = self.data(part)
-            is_plain = data is not None and data[:1] in (b"{", b"[") and not self.topic.startswith("__")
-            text: Any = data if is_plain else self.text(part)
-            try:
-                self._json[part] = json.loads(text)
-            except (ValueError, RecursionError):
-                self._json[part] = None if data is None else self.text(part)
-        return self._json[part]
-
-
-Test = Callable[[Candidate], bool]
+Test = Callable[[ShownRecord], bool]
 
 
 def parse_filter(text: str) -> Test | None:
@@ -112,13 +76,13 @@ def _part_contains(part: int, wanted: str) -> Test:
     folded, raw = wanted.casefold(), wanted.lower().encode("utf-8", "replace")
     is_ascii = wanted.isascii()
 
-    def test(candidate: Candidate) -> bool:
+    def test(candidate: ShownRecord) -> bool:
         data = candidate.data(part)
         if data is None:
             return False
-        if is_ascii and data[:1] not in _BINARY and not candidate.topic.startswith("__"):
+        if is_ascii and candidate.is_literal(part):
             return raw in data.lower()
-        return folded in candidate.text(part).casefold()
+        return folded in candidate.shown(part).text.casefold()
 
     return test
 
@@ -126,7 +90,7 @@ def _part_contains(part: int, wanted: str) -> Test:
 def _header_contains(name: str | None, wanted: str) -> Test:
     folded = wanted.casefold()
 
-    def test(candidate: Candidate) -> bool:
+    def test(candidate: ShownRecord) -> bool:
         return any(
             folded in (data or b"").decode("utf-8", "replace").casefold()
             or (name is None and folded in header.casefold())
@@ -139,19 +103,7 @@ def _header_contains(name: str | None, wanted: str) -> Test:
 
 def _anywhere(wanted: str) -> Test:
     in_key, in_value, in_header = _part_contains(0, wanted), _part_contains(1, wanted), _header_contains(None, wanted)
-    raw, is_ascii = wanted.lower().encode("utf-8", "replace"), wanted.isascii()
-
-    def test(candidate: Candidate) -> bool:
-        _, _, key, value, headers, _ = candidate.record
-        key, value = key or b"", value or b""
-        if is_ascii and not headers and key[:1] not in _BINARY and value[:1] not in _BINARY:  # most records
-            if raw in value.lower() or raw in key.lower():
-                return True
-            if not candidate.topic.startswith("__"):
-                return False
-        return in_value(candidate) or in_key(candidate) or in_header(candidate)
-
-    return test
+    return lambda each: in_value(each) or in_key(each) or (bool(each.record.headers) and in_header(each))
 
 
 def _field(path: str, op: str, wanted: str) -> Test:
@@ -173,10 +125,10 @@ def _field(path: str, op: str, wanted: str) -> Test:
     if op == ":" and not steps:
         return _part_contains(part, wanted)
     route = [int(index) if index else key for key, index in _STEP.findall(steps)]
-    return _compared(lambda candidate: _at(candidate.json(part), route), op, wanted)
+    return _compared(lambda candidate: _at(candidate.tree(part), route), op, wanted)
 
 
-def _header(candidate: Candidate, name: str) -> Any:
+def _header(candidate: ShownRecord, name: str) -> Any:
     for header, data in candidate.record.headers:
         if header == name:
             return None if data is None else data.decode("utf-8", "replace")
@@ -195,26 +147,25 @@ def _at(value: Any, route: list[str | int]) -> Any:
     return value
 
 
-def _compared(find: Callable[[Candidate], Any], op: str, wanted: str) -> Test:
-    number = _number(wanted)
-    folded = wanted.casefold()
+def _compared(find: Callable[[ShownRecord], Any], op: str, wanted: str) -> Test:
+    """Numbers are compared exactly, and times as times. A date or a time of Avro is also the number that it stores."""
+    number, moment, folded = _number(wanted), _moment(wanted), wanted.casefold()
+
+    def sides(value: Any) -> tuple[Any, Any]:
+        if number is not None and (op in _ORDERS or isinstance(value, Quantity | int | float)):
+            return value.number if isinstance(value, Quantity) else _number(value), number
+        if moment is not None and isinstance(value, str) and (own := _moment(value)) is not None:
+            return own, moment
+        return _text(value), wanted
 
     def equals(value: Any) -> bool:
-        if value is _MISSING:
-            return False
-        if isinstance(value, int | float) and not isinstance(value, bool):
-            return number is not None and value == number
-        return _text(value) == wanted
+        return value is not _MISSING and bool(operator.eq(*sides(value)))
 
-    def is_in_order(candidate: Candidate) -> bool:
-        value = find(candidate)
-        order = _ORDERS[op]
-        if value is _MISSING or value is None:
+    def is_in_order(candidate: ShownRecord) -> bool:
+        if (value := find(candidate)) is _MISSING or value is None:
             return False
-        if number is not None:
-            own = value if isinstance(value, int | float) else _number(str(value))
-            return own is not None and order(own, number)
-        return order(_text(value), wanted)
+        own, other = sides(value)
+        return own is not None and _ORDERS[op](own, other)
 
     if op == "=":
         return lambda candidate: equals(find(candidate))
@@ -226,12 +177,19 @@ def _compared(find: Callable[[Candidate], Any], op: str, wanted: str) -> Test:
 
 
 def _text(value: Any) -> str:
-    return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+    return value if isinstance(value, str) else write_exact(value, " ")
 
 
-def _number(text: str) -> int | float | None:
-    if re.fullmatch(r"-?\d{1,300}", text):
-        return int(text)
-    if re.fullmatch(r"-?\d{0,300}\.\d{1,300}|-?\d{1,300}(\.\d{1,300})?[eE][-+]?\d{1,3}", text):
-        return float(text)
-    return None
+def _number(value: Any) -> int | Decimal | None:
+    if type(value) is int:
+        return value
+    return None if isinstance(value, str) and not _NUMBER.fullmatch(value) else decimal_of(value)
+
+
+def _moment(text: str) -> datetime | None:
+    """A day begins at midnight, and a time without a zone is in UTC."""
+    try:
+        moment = datetime.fromisoformat(text) if _DAY.match(text) else None
+    except ValueError:
+        return None
+    return moment if moment is None or moment.tzinfo else moment.replace(tzinfo=UTC)

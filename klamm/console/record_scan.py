@@ -14,14 +14,11 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from klamm.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP
 from klamm.client.reading import RecordPace, fetch_marked, open_batch
 from klamm.console.errors import ConsoleError
-from klamm.console.record_filter import Candidate
-from klamm.console.schemas import UnknownSchemaError
-from klamm.console.shown import Mark, marked, row_of
+from klamm.console.shown import Decoders, Mark, ShownRecord, marked
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
     from klamm.console.record_filter import Test
-    from klamm.console.schemas import Schemas
     from klamm.kproto.records import Batch, Record
     from klamm.runtime.reply import Reply
     from klamm.runtime.steps import Work
@@ -71,12 +68,12 @@ class Scan:
     def __init__(
         self,
         cluster: Cluster,
-        schemas: Schemas,
+        decoders: Decoders,
         query: Query,
         found: Callable[[list[Json]], None],
         progress: Callable[[int, int], Reply[None] | None] = lambda done, total: None,
     ) -> None:
-        self._cluster, self._schemas, self._query = cluster, schemas, query
+        self._cluster, self._decoders, self._query = cluster, decoders, query
         self._found, self._progress = found, progress
         self._sign = -1 if query.newest else 1
         self._pending: list[tuple[float, int, int, Json]] = []
@@ -91,7 +88,6 @@ class Scan:
         return self._left > 0
 
     def run(self) -> Work[None]:
-        self._schemas.forget_missing()
         lanes = yield from self._lanes()
         self._total = sum(lane.high - lane.low for lane in lanes)
         self._progress(0, self._total)
@@ -192,27 +188,11 @@ class Scan:
             last = record.timestamp
             if first is None:
                 first = last
-            if test is None:
+            if test is None or (yield from ShownRecord(topic, lane.index, record, self._decoders).evaluate(test)):
                 matches.append((record, mark))
-            else:
-                try:
-                    is_match = test(Candidate(topic, lane.index, record, self._schemas))
-                except UnknownSchemaError as error:
-                    is_match = yield from self._test_again(test, lane.index, record, error)
-                if is_match:
-                    matches.append((record, mark))
             if len(matches) >= most:
                 break
         return first if self._query.newest else last
-
-    def _test_again(self, test: Test, index: int, record: Record, error: UnknownSchemaError) -> Work[bool]:
-        """Load the schemas that a record needs."""
-        while True:
-            yield from self._schemas.prepare(error)
-            try:
-                return test(Candidate(self._query.topic, index, record, self._schemas))
-            except UnknownSchemaError as another:
-                error = another
 
     def _add(self, index: int, matches: Iterable[tuple[Record, Mark]]) -> Work[None]:
         """Make rows of records, and keep them until no other can precede them."""
@@ -220,12 +200,8 @@ class Scan:
         for record, mark in matches:
             if pace.is_over(record):
                 yield
-            while True:
-                try:
-                    row = row_of(self._query.topic, index, record, self._schemas, is_whole=self._query.is_whole)
-                    break
-                except UnknownSchemaError as error:
-                    yield from self._schemas.prepare(error)
+            shown = ShownRecord(self._query.topic, index, record, self._decoders)
+            row = yield from shown.row(is_whole=self._query.is_whole)
             entry = self._sign * record.timestamp, self._sign * record.offset, index, row | mark
             heapq.heappush(self._pending, entry)
         if len(self._pending) > 4 * self._query.limit:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import logging
 from typing import TYPE_CHECKING, Any, Final
 
@@ -10,18 +9,20 @@ from klamm.console import export
 from klamm.console.errors import ConsoleError
 from klamm.console.event_stream import EventStream, StreamClosedError
 from klamm.console.parameters import Parameters, time_of
+from klamm.console.producing import as_base64
 from klamm.console.record_filter import parse_filter
 from klamm.console.record_scan import Query, Scan, read_record
-from klamm.console.shown import row_of, shown_when_loaded
+from klamm.console.shown import DECODERS, PARTS, Decoders, ShownRecord
 from klamm.console.tail import Tail
 from klamm.http.message import Response
 from klamm.http.streamed_body import StreamedBody
+from klamm.schemas.exact_json import json_bytes
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
-    from klamm.console.schemas import Schemas
     from klamm.runtime.reply import Reply
     from klamm.runtime.steps import Scope, Work
+    from klamm.schemas.lookup import Schemas
 
 log = logging.getLogger(__name__)
 
@@ -64,7 +65,7 @@ class Records:
         """Records as one JSON document."""
         query = query_from(parameters, parameters.number("limit", 100, 1, LIMIT_MAX))
         rows: list[Json] = []
-        scan = Scan(self._cluster.for_user(parameters.request), self._schemas, query, rows.extend)
+        scan = Scan(self._cluster.for_user(parameters.request), self._decoders(parameters), query, rows.extend)
         yield from scan.run()
         return {"records": rows, "complete": scan.is_complete}
 
@@ -83,12 +84,13 @@ class Records:
                 stream.send("progress", {"done": done, "total": total})
             return None
 
-        scan = Scan(cluster, self._schemas, query, lambda rows: stream.send("rows", rows), progress)
+        decoders = self._decoders(parameters)
+        scan = Scan(cluster, decoders, query, lambda rows: stream.send("rows", rows), progress)
         yield from scan.run()
         stream.send("done", {"complete": scan.is_complete})
         if not parameters.flag("follow"):
             return
-        tail = Tail(cluster, self._schemas, topic=query.topic, test=query.test)
+        tail = Tail(cluster, self._schemas, topic=query.topic, test=query.test, decoders=decoders.names)
         yield from tail.begin({(query.topic, index): end for index, end in scan.ends.items()})
         while stream.is_open and query.topic in self._cluster.image.topics.by_name:
             news = yield from tail.news(_ROWS_PER_ROUND)
@@ -103,16 +105,14 @@ class Records:
         topic, index = parameters.text("topic"), parameters.number("partition")
         cluster = self._cluster.for_user(parameters.request)
         record, mark = yield from read_record(cluster, topic, index, parameters.number("offset"))
-        for data in (record.key, record.value):
-            yield from shown_when_loaded(data, self._schemas)
-        row = row_of(topic, index, record, self._schemas, is_whole=True)
+        row = yield from ShownRecord(topic, index, record, self._decoders(parameters)).row(is_whole=True)
         return {
             **row,
             **mark,
             "raw": {
-                "key": _base64(record.key),
-                "value": _base64(record.value),
-                "headers": [[name, _base64(data)] for name, data in record.headers],
+                "key": as_base64(record.key),
+                "value": as_base64(record.value),
+                "headers": [[name, as_base64(data)] for name, data in record.headers],
             },
         }
 
@@ -121,7 +121,7 @@ class Records:
         query = query_from(parameters, parameters.number("limit", _EXPORT_MAX, 1, _EXPORT_MAX))._replace(is_whole=True)
         kind = parameters.text("format", "csv")
         content_type, head, formatted = export.writer(kind)
-        cluster = self._cluster.for_user(parameters.request)
+        cluster, decoders = self._cluster.for_user(parameters.request), self._decoders(parameters)
         cluster.topic(query.topic)
 
         def begin(body: StreamedBody) -> None:
@@ -142,15 +142,18 @@ class Records:
                     body.abort()
 
             def found(rows: list[Json]) -> None:
-                body.write(formatted(rows).encode("utf-8", "replace"))
+                body.write(json_bytes(formatted(rows)))
 
-            scan = Scan(cluster, self._schemas, query, found, progress)
+            scan = Scan(cluster, decoders, query, found, progress)
             body.write(head.encode())
             steps.begin(work())
 
         name = f'attachment; filename="{query.topic}.{kind}"'
         return Response(200, content_type=content_type, headers=[("Content-Disposition", name)], stream=begin)
 
-
-def _base64(data: bytes | None) -> str | None:
-    return None if data is None else base64.b64encode(data).decode()
+    def _decoders(self, parameters: Parameters) -> Decoders:
+        key, value = (parameters.text(f"{part}_decoder", "").lower() or "auto" for part in PARTS)
+        for name in (key, value):
+            if name not in DECODERS:
+                raise ConsoleError(400, f"unknown decoder {name[:100]!r}: use {', '.join(DECODERS)}")
+        return Decoders(self._schemas.fresh(), (key, value))

@@ -2,126 +2,242 @@
 
 from __future__ import annotations
 
+import base64
+import json
 import re
+import struct
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from uuid import UUID
 
-from klamm.console.schemas import Schemas, UnknownSchemaError, compact
 from klamm.kproto.record_decoders import decoder_of_topic, record_decoder
-from klamm.kproto.records import Record
+from klamm.schemas.exact_json import is_json, read_exact, write_exact
+from klamm.schemas.lookup import naming_header
+from klamm.schemas.values import shown_real
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from klamm.client.reading import Fetched
-    from klamm.kproto.records import Batch
+    from klamm.kproto.records import Batch, Record
     from klamm.runtime.steps import Work
+    from klamm.schemas.lookup import Form, Schemas
 
 Mark = dict[str, str]
 """The field in the row of a record whose transaction is not known to be committed; empty for other records."""
 
 CUT_CHARACTERS: Final = 4000
 """Lists show as much of a value; all of it has an address of its own."""
+NUMBERS: Final = {"short": ">h", "int": ">i", "long": ">q", "float": ">f", "double": ">d"}
+"""Those of Kafka's serializers."""
+DECODERS: Final = ("auto", "text", "json", *NUMBERS, "uuid", "hex", "base64")
+SCHEMA_KINDS: Final = {"AVRO": "avro", "PROTOBUF": "protobuf", "JSON": "json schema"}
+PARTS: Final = ("key", "value")
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
-_NUMBER_BYTES: Final = {4: "int", 8: "long"}
+_OPENING: Final = re.compile(r"\s*+[{\[]")
+_BINARY: Final = (b"\0", b"\xff")
+"""The first byte of values with a schema, and of numbers."""
+_LARGE_BYTES: Final = 50_000
+"""JSON of this size takes a few ms to parse. Larger texts are parsed on a thread."""
+_UNKNOWN: Final = object()
 
 
 class Shown(NamedTuple):
-    """`kind`: null, text, json, int, long, bytes, avro, protobuf, json schema, or internal."""
+    """`kind`: null, text, json, one of `NUMBERS`, uuid, bytes, base64, one of `SCHEMA_KINDS`, or internal."""
 
     kind: str
     text: str
-    schema_id: int | None = None
+    form: Form | None = None
     problem: str | None = None
-    """Why a value with a schema is shown as bytes."""
+    """Why the schema or the chosen decoder does not fit."""
 
 
 NULL: Final = Shown("null", "")
 
 
-def schema_id_of(data: bytes | None) -> int | None:
-    """The id in a value as Confluent's serializers write it."""
-    return int.from_bytes(data[1:5], "big") if data is not None and len(data) > 5 and data[0] == 0 else None
+class Decoders(NamedTuple):
+    """`names`: one of `DECODERS` for keys, and one for values."""
+
+    schemas: Schemas
+    names: tuple[str, str] = ("auto", "auto")
 
 
-def shown(data: bytes | None, schemas: Schemas) -> Shown:
-    """Raises UnknownSchemaError."""
-    if data is None:
-        return NULL
-    schema_id = schema_id_of(data)
-    problem = None
-    if schema_id is not None and schemas.has_registry:
-        if not schemas.is_known(schema_id):
-            raise UnknownSchemaError(schema_id)
-        codec = schemas.codec(schema_id)
-        if codec is not None:
+class _PendingError(Exception):
+    """This work must be done first."""
+
+    def __init__(self, work: Work[None]) -> None:
+        self.work = work
+
+
+class ShownRecord:
+    """Its key (part 0) and value (part 1) are decoded when they are needed: most filters look at the bytes alone.
+
+    Only functions that are passed to `evaluate` may call `shown` and `tree`.
+    """
+
+    __slots__ = ("_decoders", "_shown", "_trees", "partition", "record", "topic")
+
+    def __init__(self, topic: str, partition: int, record: Record, decoders: Decoders) -> None:
+        self.topic, self.partition, self.record, self._decoders = topic, partition, record, decoders
+        self._shown: list[Shown | None] = [None, None]
+        self._trees = [_UNKNOWN, _UNKNOWN]
+
+    def evaluate(self, function: Callable[[ShownRecord], Any]) -> Work[Any]:
+        while True:
             try:
-                return Shown(codec.kind, schemas.text(codec, schema_id, data), schema_id)
-            except (ValueError, RecursionError) as error:
-                problem = str(error)
-    return _without_schema(data)._replace(problem=problem)
+                return function(self)
+            except _PendingError as pending:
+                work = pending.work
+            yield from work
 
+    def row(self, *, is_whole: bool = False) -> Work[dict[str, Any]]:
+        """For a list, with long texts cut unless `is_whole`."""
+        key, value = yield from self.evaluate(lambda _: (self.shown(0), self.shown(1)))
+        limit, record = None if is_whole else CUT_CHARACTERS, self.record
+        headers = [(name, NULL if data is None else _guessed(data)) for name, data in record.headers]
+        is_text = all(shown.kind in ("text", "null") for _, shown in headers)
+        return {
+            "topic": self.topic,
+            "partition": self.partition,
+            "offset": record.offset,
+            "timestamp": record.timestamp,
+            "key": _part(key, record.key, limit),
+            "value": _part(value, record.value, limit),
+            "headers": [[name, None if shown is NULL else shown.text[:limit]] for name, shown in headers],
+            **({} if is_text else {"header_kinds": [shown.kind for _, shown in headers]}),
+        }
 
-def _without_schema(data: bytes) -> Shown:
-    try:
-        text = data.decode()
-    except UnicodeDecodeError:
-        text = None
-    if text is not None and not _CONTROL.search(text):
-        return Shown("json" if text[:1] in ("{", "[") else "text", text)
-    kind = _NUMBER_BYTES.get(len(data))
-    if kind is not None:
-        return Shown(kind, str(int.from_bytes(data, "big", signed=True)))
-    return Shown("bytes", data.hex(" "))
+    def data(self, part: int) -> bytes | None:
+        return self.record.value if part else self.record.key
 
+    def is_literal(self, part: int) -> bool:
+        """Whether a search can go through the bytes, in place of their text."""
+        _, _, key, value, headers, _ = self.record
+        if self._decoders.names[part] != "auto" or self.topic.startswith("__"):
+            return False
+        return ((value if part else key) or b"")[:1] not in _BINARY and not (headers and self._has_header(part))
 
-def shown_when_loaded(data: bytes | None, schemas: Schemas) -> Work[Shown]:
-    """The same, and loads the schema if necessary."""
-    while True:
+    def shown(self, part: int) -> Shown:
+        if (shown := self._shown[part]) is None:
+            data, decoder = self.data(part), self._decoders.names[part]
+            if decoder == "auto" and (shown := self._internal(part)) is not None:
+                pass
+            elif data is None:
+                shown = NULL
+            elif len(data) > _LARGE_BYTES or (decoder == "auto" and (data[:1] == b"\0" or self._has_header(part))):
+                raise _PendingError(self._decode(part, data))
+            else:
+                shown = _without_schema(data, decoder)
+            self._shown[part] = shown
+        return shown
+
+    def tree(self, part: int) -> Any:
+        """The JSON value of a part; its text if it is none."""
+        if self._trees[part] is _UNKNOWN:
+            data = self.data(part) or b""
+            if len(data) <= _LARGE_BYTES and data[:1] in (b"{", b"[") and self.is_literal(part):  # most records
+                self._trees[part] = _parsed(data.decode("utf-8", "replace"))
+            elif len((shown := self.shown(part)).text) > _LARGE_BYTES:
+                raise _PendingError(self._parse(part, shown.text))
+            else:
+                self._trees[part] = None if shown is NULL else _parsed(shown.text)
+        return self._trees[part]
+
+    def _has_header(self, part: int) -> bool:
+        return bool(naming_header(PARTS[part], self.record.headers))
+
+    def _internal(self, part: int) -> Shown | None:
+        name = decoder_of_topic(self.topic)
+        if name is None or (decoded := record_decoder(name)(self.record)).error is not None:
+            return None
+        for index, tree in enumerate((decoded.key, decoded.value)):
+            self._shown[index] = NULL if tree is None else Shown("internal", json.dumps(tree, ensure_ascii=False))
+        if self._decoders.names[1 - part] != "auto":
+            self._shown[1 - part] = None
+        return self._shown[part]
+
+    def _decode(self, part: int, data: bytes) -> Work[None]:
+        (schemas, names), problem = self._decoders, None
         try:
-            return shown(data, schemas)
-        except UnknownSchemaError as error:
-            yield from schemas.prepare(error)
+            if names[part] == "auto" and (
+                form := (yield from schemas.of_record(self.topic, PARTS[part], data, self.record.headers))
+            ):
+                self._trees[part], text = yield from schemas.convert(lambda: _read(form, data), len(data))
+                self._shown[part] = Shown(SCHEMA_KINDS[form.schema.kind], text, form)
+                return
+        except ValueError as error:
+            problem = str(error)
+        shown = yield from schemas.aside(lambda: _without_schema(data, names[part]), len(data))
+        self._shown[part] = shown._replace(problem=problem or shown.problem)
+
+    def _parse(self, part: int, text: str) -> Work[None]:
+        self._trees[part] = yield from self._decoders.schemas.aside(lambda: _parsed(text))
 
 
-def shown_record(topic: str, record: Record, schemas: Schemas) -> tuple[Shown, Shown]:
-    """Key and value. Raises UnknownSchemaError."""
-    name = decoder_of_topic(topic)
-    if name is not None:
-        decoded = record_decoder(name)(record)
-        if decoded.error is None:
-            key, value = (
-                NULL if part is None else Shown("internal", compact(part)) for part in (decoded.key, decoded.value)
-            )
-            return key, value
-    return shown(record.key, schemas), shown(record.value, schemas)
+def _read(form: Form, data: bytes) -> tuple[Any, str]:
+    tree = form.read(data, is_readable=True)
+    return tree, write_exact(tree, " ")
 
 
-def row_of(topic: str, partition: int, record: Record, schemas: Schemas, *, is_whole: bool = False) -> dict[str, Any]:
-    """A record for a list, with long texts cut unless `is_whole`. Raises UnknownSchemaError."""
-    key, value = shown_record(topic, record, schemas)
-    limit = None if is_whole else CUT_CHARACTERS
-    return {
-        "topic": topic,
-        "partition": partition,
-        "offset": record.offset,
-        "timestamp": record.timestamp,
-        "key": _part(key, record.key, limit),
-        "value": _part(value, record.value, limit),
-        "headers": [
-            [name, None if data is None else _without_schema(data).text[:limit]] for name, data in record.headers
-        ],
-    }
+def _parsed(text: str) -> Any:
+    try:
+        return read_exact(text)
+    except ValueError:
+        return text
 
 
-def _part(part: Shown, data: bytes | None, limit: int | None) -> dict[str, Any]:
-    found: dict[str, Any] = {"kind": part.kind, "text": part.text[:limit], "size": 0 if data is None else len(data)}
-    if limit is not None and len(part.text) > limit:
-        found["cut"] = True
-    if part.schema_id is not None:
-        found["schema"] = part.schema_id
-    if part.problem is not None:
-        found["problem"] = part.problem
-    return found
+def _without_schema(data: bytes, decoder: str) -> Shown:
+    if decoder == "auto":
+        shown = _guessed(data)
+        is_tree = shown.kind == "text" and _OPENING.match(shown.text) and is_json(shown.text)
+        return Shown("json", shown.text) if is_tree else shown
+    try:
+        return _decoded(data, decoder)
+    except ValueError as error:
+        return _without_schema(data, "auto")._replace(problem=f"this is not {decoder}: {error}")
+
+
+def _guessed(data: bytes) -> Shown:
+    try:
+        if not _CONTROL.search(text := data.decode()):
+            return Shown("text", text)
+    except UnicodeDecodeError:
+        pass
+    return _decoded(data, {4: "int", 8: "long"}.get(len(data), "hex"))
+
+
+def _decoded(data: bytes, decoder: str) -> Shown:
+    """Raises ValueError."""
+    if decoder == "hex":
+        return Shown("bytes", data.hex(" "))
+    if decoder == "base64":
+        return Shown(decoder, base64.b64encode(data).decode())
+    if decoder in NUMBERS:
+        if len(data) != (size := struct.calcsize(NUMBERS[decoder])):
+            raise ValueError(f"it has {len(data)} bytes, not {size}")
+        (number,) = struct.unpack(NUMBERS[decoder], data)
+        return Shown(decoder, str(shown_real(number, is_single=size == 4) if isinstance(number, float) else number))
+    if decoder == "uuid" and len(data) == 16:
+        return Shown(decoder, str(UUID(bytes=data)))
+    text = data.decode()
+    if decoder != "text":
+        (UUID if decoder == "uuid" else read_exact)(text)
+    return Shown("json" if decoder == "json" else "text", text)
+
+
+def _part(shown: Shown, data: bytes | None, limit: int | None) -> dict[str, Any]:
+    part: dict[str, Any] = {"kind": shown.kind, "text": shown.text[:limit], "size": 0 if data is None else len(data)}
+    if limit is not None and len(shown.text) > limit:
+        part["cut"] = True
+    if shown.form is not None:
+        schema = shown.form.schema
+        part["schema"] = schema.id
+        if schema.context:
+            part["subject"] = schema.context
+        if schema.kind == "PROTOBUF":
+            part["message"] = shown.form.codec.name
+    if shown.problem is not None:
+        part["problem"] = shown.problem
+    return part
 
 
 def marked(fetched: Fetched) -> Iterator[tuple[Batch, Mark]]:

@@ -6,9 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from klamm.client.offsets import LATEST
 from klamm.client.reading import RecordPace, fetch_marked, open_batch
-from klamm.console.record_filter import Candidate
-from klamm.console.schemas import UnknownSchemaError
-from klamm.console.shown import marked, row_of
+from klamm.console.shown import Decoders, ShownRecord, marked
 from klamm.console.topics import is_internal
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -18,9 +16,9 @@ if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
     from klamm.console.record_filter import Test
     from klamm.console.request_observer import RequestObserver
-    from klamm.console.schemas import Schemas
     from klamm.kproto.request import TopicPartition
     from klamm.runtime.steps import Work
+    from klamm.schemas.lookup import Schemas
 
 Json = dict[str, Any]
 
@@ -47,9 +45,10 @@ class Tail:
         topic: str | None = None,
         test: Test | None = None,
         internal: bool = False,
+        decoders: tuple[str, str] = ("auto", "auto"),
     ) -> None:
         """`topic` None: all. `observer` adds the clients of producers."""
-        self._cluster, self._schemas, self._observer = cluster, schemas, observer
+        self._cluster, self._decoders, self._observer = cluster, Decoders(schemas, decoders), observer
         self._topic, self._test, self._internal = topic, test, internal
         self._ends: dict[TopicPartition, int] | None = None
 
@@ -60,7 +59,7 @@ class Tail:
     def news(self, limit: int) -> Work[News]:
         """What has come since the last call: up to `limit` rows, oldest first."""
         assert self._ends is not None
-        before = self._ends
+        before, self._decoders = self._ends, self._decoders._replace(schemas=self._decoders.schemas.fresh())
         present = yield from self._present_ends()
         grown = [(key, before.get(key, 0), end) for key, end in present.items() if end > before.get(key, 0)]
         self._ends = {**before, **present}
@@ -132,10 +131,7 @@ class Tail:
         return rows
 
     def _row(self, key: TopicPartition, record: Any) -> Work[Json | None]:
-        while True:
-            try:
-                if self._test is not None and not self._test(Candidate(*key, record, self._schemas)):
-                    return None
-                return row_of(*key, record, self._schemas)
-            except UnknownSchemaError as error:
-                yield from self._schemas.prepare(error)
+        shown = ShownRecord(*key, record, self._decoders)
+        if self._test is not None and not (yield from shown.evaluate(self._test)):
+            return None
+        return (yield from shown.row())

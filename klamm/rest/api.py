@@ -17,9 +17,9 @@ from klamm.schemas.json_text import compact_json
 
 if TYPE_CHECKING:
     from klamm.http.message import Request
-    from klamm.rest.schema_values import SchemaValues
     from klamm.runtime.reply import Reply
     from klamm.runtime.steps import Scope, Work
+    from klamm.schemas.lookup import Schemas
     from klamm.server.cluster_client import ClusterClient
 
 Operation = Callable[[Call], "Work[Any]"]
@@ -80,7 +80,7 @@ _OPERATIONS: Final[tuple[tuple[str, str, Operation], ...]] = (
 class RestApi:
     """The handler for the HTTP server."""
 
-    def __init__(self, cluster: ClusterClient, schemas: SchemaValues, steps: Scope) -> None:
+    def __init__(self, cluster: ClusterClient, schemas: Schemas, steps: Scope) -> None:
         self._cluster, self._schemas, self._steps = cluster, schemas, steps
         self._routes: Routes[Operation] = Routes()
         for method, template, operation in _OPERATIONS:

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final, NoReturn
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from klamm.client.configs import TOPIC, Setting, describe_configs
 from klamm.client.producing import NewRecord, Producer, Results
 from klamm.registry.records import TOPIC as SCHEMAS
 from klamm.rest.errors import RestError, topic_not_found
+from klamm.rest.schema_values import SchemaValues
 from klamm.rest.values import Json, as_object
-from klamm.schemas.json_text import read_json
+from klamm.schemas.exact_json import exact_decoder, read_exact
 from klamm.server.cluster_client import context_of
 from klamm.server.http_services import http_listener
 from klamm.server.security.permissions import Operation
@@ -20,9 +21,11 @@ from klamm.server.security.topic_access import refused_topics, uncreatable_topic
 if TYPE_CHECKING:
     from klamm.http.message import Request
     from klamm.metadata.image.topics import TopicImage
-    from klamm.rest.schema_values import SchemaValues
     from klamm.runtime.steps import Work
+    from klamm.schemas.lookup import Schemas
     from klamm.server.cluster_client import ClusterClient
+
+R = TypeVar("R")
 
 _CREATION_ATTEMPTS: Final = 3
 
@@ -30,8 +33,8 @@ _CREATION_ATTEMPTS: Final = 3
 class Call:
     """`path`: the named segments of the path."""
 
-    def __init__(self, request: Request, path: dict[str, str], cluster: ClusterClient, schemas: SchemaValues) -> None:
-        self.request, self.path, self.cluster, self.schemas = request, path, cluster, schemas
+    def __init__(self, request: Request, path: dict[str, str], cluster: ClusterClient, schemas: Schemas) -> None:
+        self.request, self.path, self.cluster, self.schemas = request, path, cluster, schemas.fresh()
         self.parameters = request.parameters()
 
     @property
@@ -76,9 +79,14 @@ class Call:
         producer = Producer(topic.name, broker.entropy.randrange(len(topic.partitions)))
         return self.cluster.run(producer.produce(records, broker.kafka_clock.time_ms()))
 
-    def may_register(self) -> bool:
-        """Whether the user may register schemas: the rule of the Schema Registry."""
-        return not refused_topics(self.cluster.broker, context_of(self.request), Operation.WRITE, [SCHEMAS])
+    def schema_values(self, topic: str) -> SchemaValues:
+        """Who may register schemas follows the rule of the Schema Registry."""
+        refused = refused_topics(self.cluster.broker, context_of(self.request), Operation.WRITE, [SCHEMAS])
+        return SchemaValues(self.schemas, topic, len(self.request.body), may_register=not refused)
+
+    def aside(self, work: Callable[[], R]) -> Work[R]:
+        """Do work on a thread if the request is long."""
+        return self.schemas.aside(work, len(self.request.body))
 
     def number(self, name: str) -> int:
         """A number in the path. Raises RestError."""
@@ -93,7 +101,7 @@ class Call:
         if not text.strip():
             raise RestError(422, "the request must have a body: a JSON object")
         try:
-            tree = read_json(text)
+            tree = read_exact(text)
         except ValueError as error:
             raise RestError(400, f"the body is not valid JSON: {error}") from None
         return as_object(tree, "the body")
@@ -110,23 +118,19 @@ class Call:
         except UnicodeError:
             raise RestError(400, f"the body is not {charset}; the content type can name another charset") from None
 
-    def bodies(self) -> Iterator[Json | RestError]:
-        """The objects of a stream of JSON: one after the other, with or without line ends. An error is the last."""
+    def bodies(self) -> Iterator[tuple[Json | RestError, int]]:
+        """The objects of a stream of JSON with their lengths, with or without line ends. Invalid JSON is the last."""
         text = self._text()
-        decoder, at = json.JSONDecoder(parse_constant=_refuse), 0
+        decoder, at = exact_decoder(len(text)), 0
         while at < len(text):
             if text[at].isspace():
                 at += 1
                 continue
             try:
-                tree, at = decoder.raw_decode(text, at)
-                yield as_object(tree, "a record")
+                start, (tree, at) = at, decoder.raw_decode(text, at)
+                yield as_object(tree, "a record"), at - start
             except (ValueError, RecursionError) as error:
-                yield RestError(400, f"Bad Request: the body is not valid JSON: {error}")
+                yield RestError(400, f"Bad Request: the body is not valid JSON: {error}"), 0
                 return
             except RestError as error:
-                yield error
-
-
-def _refuse(constant: str) -> NoReturn:
-    raise ValueError(f"{constant} is not valid JSON")
+                yield error, 0

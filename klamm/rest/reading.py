@@ -2,31 +2,34 @@
 
 from __future__ import annotations
 
-import json
 import logging
-from math import inf, isfinite
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from contextlib import suppress
+from functools import partial
+from math import inf
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from klamm.client.offsets import LATEST, Position, find_positions, list_offsets
-from klamm.client.reading import Consumed, Reader
+from klamm.client.reading import Consumed, Reader, RecordPace
 from klamm.http.message import Response
 from klamm.kproto.errors import KafkaError
 from klamm.rest.call import Call
 from klamm.rest.errors import RestError
 from klamm.rest.v3_records import parse_time
 from klamm.rest.values import as_base64
-from klamm.schemas.json_text import compact_json, read_json
+from klamm.schemas.exact_json import is_json, json_bytes, without_spaces, write_exact
 
 if TYPE_CHECKING:
     from klamm.http.streamed_body import StreamedBody
     from klamm.metadata.image.topics import TopicImage
     from klamm.runtime.steps import Scope, Work
+    from klamm.schemas.lookup import Schemas
 
 log = logging.getLogger(__name__)
 
 MEDIA_TYPE: Final = "application/x-ndjson"
 _PARAMETERS: Final = frozenset({"from", "partition", "follow", "limit", "timeout_ms", "format"})
-_FORMATS: Final = ("auto", "string", "binary")
+_DECODING: Final = ("auto", "readable")
+_FORMATS: Final = (*_DECODING, "string", "binary")
 _WAIT_MS: Final = 500
 
 
@@ -63,17 +66,19 @@ def _stream(call: Call, query: Query, reader: Reader, body: StreamedBody) -> Wor
     cluster = call.cluster.with_own_connections() if query.follows else call.cluster
     clock, left = cluster.broker.clock, query.limit
     deadline_ms = clock.monotonic_ms() + (inf if query.timeout_ms is None else query.timeout_ms)
-    body.error_text = lambda reason: f"{compact_json({'error': reason})}\n"
+    body.error_text = lambda reason: f"{write_exact({'error': reason})}\n"
     try:
         while body.is_open and left != 0 and not reader.is_done:
             wait_ms = int(min(_WAIT_MS, deadline_ms - clock.monotonic_ms()))
             if wait_ms <= 0:
                 break
-            lines = []
+            lines, schemas, pace = [], call.schemas.fresh(), RecordPace()
             for consumed in (yield from cluster.run(reader.read(wait_ms, left))):
-                lines += [(yield from _line(call, query.form, consumed))]
+                lines += [json_bytes((yield from _line(schemas, query.form, consumed)))]
+                if pace.is_over(consumed.record):
+                    yield
             left = None if left is None else left - len(lines)
-            body.write("".join(lines).encode("utf-8", "replace"))
+            body.write(b"".join(lines))
             yield body.drained()
         body.close()
     except KafkaError as error:
@@ -86,64 +91,40 @@ def _stream(call: Call, query: Query, reader: Reader, body: StreamedBody) -> Wor
             cluster.close()
 
 
-def _line(call: Call, form: str, consumed: Consumed) -> Work[str]:
+def _line(schemas: Schemas, form: str, consumed: Consumed) -> Work[str]:
     (topic, index), record = consumed.partition, consumed.record
-    row = {
-        "topic": topic,
-        "partition": index,
-        "offset": record.offset,
-        "timestamp": record.timestamp,
-        "key": (yield from _with_schema(call, form, record.key)),
-        "value": (yield from _with_schema(call, form, record.value)),
-        "headers": [{"name": name, "value": shown(value, form)} for name, value in record.headers],
-    }
-    try:
-        return f"{_strict_json(row)}\n"
-    except RecursionError:  # the value was just not too deep to be read
-        row["key"], row["value"] = shown(record.key, "string"), shown(record.value, "string")
-        return f"{_strict_json(row)}\n"
+    key = yield from _with_schema(schemas, form, consumed, "key")
+    value = yield from _with_schema(schemas, form, consumed, "value")
+    headers = []
+    for name, data in record.headers:
+        text = yield from schemas.aside(partial(_shown, data, form), len(data or b""))
+        headers.append(f'{{"name":{write_exact(name)},"value":{text}}}')
+    place = f'"topic":"{topic}","partition":{index},"offset":{record.offset},"timestamp":{record.timestamp}'
+    return f'{{{place},"key":{key},"value":{value},"headers":[{",".join(headers)}]}}\n'
 
 
-def _with_schema(call: Call, form: str, data: bytes | None) -> Work[Any]:
-    if data and not data[0] and form == "auto":
-        has_schema, value = yield from call.schemas.shown(data)
-        if has_schema:
-            return value
-    return shown(data, form)
+def _with_schema(schemas: Schemas, form: str, consumed: Consumed, part: str) -> Work[str]:
+    data = getattr(consumed.record, part)
+    with suppress(ValueError):  # other data that begins like a value with a schema
+        if form in _DECODING and (
+            known := (yield from schemas.of_record(consumed.partition[0], part, data, consumed.record.headers))
+        ):
+            read = partial(known.read, data, is_readable=form == "readable")
+            return (yield from schemas.convert(lambda: write_exact(read()), len(data)))
+    return (yield from schemas.aside(partial(_shown, data, form), len(data or b"")))
 
 
-def shown(data: bytes | None, form: str) -> Any:
-    """A key or value in JSON. `auto`: JSON as it is, else text, else base64 in an object."""
+def _shown(data: bytes | None, form: str) -> str:
+    """The JSON for a key or value. `auto`: JSON as it is, else text, else base64 in an object."""
     if data is None:
-        return None
+        return "null"
     if form == "binary":
-        return as_base64(data)
+        return f'"{as_base64(data)}"'
     try:
-        text = data.decode()
+        text = data.decode("utf-8", "replace" if form == "string" else "strict")
     except UnicodeDecodeError:
-        return {"base64": as_base64(data)} if form == "auto" else data.decode("utf-8", "replace")
-    if form == "string":
-        return text
-    try:
-        return read_json(text)
-    except ValueError:
-        return text
-
-
-def _strict_json(tree: Any) -> str:
-    """The JSON of a record. NaN and infinite numbers, which JSON does not have, are texts, as in Avro's JSON."""
-    try:
-        return json.dumps(tree, ensure_ascii=False, separators=(",", ":"), allow_nan=False)
-    except ValueError:
-        return compact_json(_with_finite_numbers(tree))
-
-
-def _with_finite_numbers(tree: Any) -> Any:
-    if isinstance(tree, dict):
-        return {name: _with_finite_numbers(value) for name, value in tree.items()}
-    if isinstance(tree, list):
-        return [_with_finite_numbers(value) for value in tree]
-    return compact_json(tree) if isinstance(tree, float) and not isfinite(tree) else tree
+        return f'{{"base64":"{as_base64(data)}"}}'
+    return without_spaces(text) if form != "string" and is_json(text) else write_exact(text)
 
 
 def _query(call: Call, topic: TopicImage) -> Query:

@@ -1,13 +1,11 @@
-"""Keys and values with a schema, through the Schema Registry of this broker."""
+"""Encodes the keys and values of one request, with their schemas from the Schema Registry of this broker."""
 
 from __future__ import annotations
 
-import json
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
-from klamm.console.schemas import PREFIX_BYTES, Schemas
-from klamm.http.message import Request
 from klamm.rest.errors import (
     CONVERSION_FAILED,
     INVALID_SCHEMA,
@@ -16,118 +14,119 @@ from klamm.rest.errors import (
     VALUE_SCHEMA_MISSING,
     RestError,
 )
-from klamm.rest.values import Encoder, Json, optional
-from klamm.runtime.steps import waited
-from klamm.schemas.json_text import compact_json
+from klamm.rest.values import Json, optional
+from klamm.schemas.budget import Budget
+from klamm.schemas.lookup import NoSchemaError
 
 if TYPE_CHECKING:
-    from klamm.http.message import Handler
-    from klamm.runtime.runtime import Runtime
     from klamm.runtime.steps import Work
+    from klamm.schemas.lookup import Form, Schemas
 
 KINDS: Final = {"AVRO": "AVRO", "JSONSCHEMA": "JSON", "PROTOBUF": "PROTOBUF"}
 """The formats of requests, and the names of their schema types."""
-_FORMS: Final = {kind: form for form, kind in KINDS.items()}
+_FORMATS: Final = {kind: name for name, kind in KINDS.items()}
 _MISSING: Final = {"key": KEY_SCHEMA_MISSING, "value": VALUE_SCHEMA_MISSING}
+_STRATEGIES: Final = {"TOPIC_NAME": "{topic}-{part}", "RECORD_NAME": "{name}", "TOPIC_RECORD_NAME": "{topic}-{name}"}
 
 
 class SchemaValues:
-    """`registry` None: the Schema Registry is off."""
+    """`size`: that of the request. `may_register`: the right of its user. All methods raise RestError."""
 
-    def __init__(self, registry: Handler | None, runtime: Runtime) -> None:
-        self._registry, self._schemas = registry, Schemas(registry, runtime)
+    def __init__(self, schemas: Schemas, topic: str, size: int, *, may_register: bool) -> None:
+        self._schemas, self._topic, self._may_register = schemas, topic, may_register
+        self._budget = Budget(size)
 
-    def for_request(
-        self, form: str, topic: str, part: str, body: Json, *, is_used: bool, may_register: bool
-    ) -> Work[tuple[Encoder | None, int | None]]:
-        """The encoder for all keys or values of a request of version 2, and the id of their schema."""
+    def for_request(self, format_name: str, part: str, body: Json) -> Work[Form | None]:
+        """For all keys or values of a request of version 2; None if it names no schema."""
         text = optional(body, f"{part}_schema", str, "a text")
         schema_id = optional(body, f"{part}_schema_id", int, "a number")
         if text is None and schema_id is None:
-            if is_used:
-                raise RestError(_MISSING[part], f"Request includes {part}s but does not include {part} schema")
-            return None, None
-        if schema_id is None:
-            schema_id = (yield from self._register(form, f"{topic}-{part}", text, may_register))["id"]
-        return (yield from self._encoder(schema_id)), schema_id
-
-    def for_data(
-        self, form: str, topic: str, part: str, tree: Json, *, may_register: bool
-    ) -> Work[tuple[bytes | None, Json]]:
-        """A key or value of version 3, and what its result says of the schema."""
-        subject = optional(tree, "subject", str, "a text") or f"{topic}-{part}"
-        text = optional(tree, "schema", str, "a text")
-        schema_id = optional(tree, "schema_id", int, "a number")
-        if text is not None:
-            if form not in KINDS:
-                raise RestError(400, f"Bad Request: a schema needs a type: {', '.join(KINDS)}")
-            found = yield from self._register(form, subject, text, may_register)
-        elif schema_id is not None:
-            found = {"id": schema_id}
-        else:
-            version = optional(tree, "schema_version", int, "a number")
-            path = f"/subjects/{quote(subject, safe='')}/versions/{'latest' if version is None else version}"
-            found = yield from self._ask("GET", path)
-        data = tree.get("data")
-        encoder = yield from self._encoder(found["id"])
-        described: Json = {"type": form or _FORMS.get(found.get("schemaType", "AVRO"), "AVRO"), "subject": subject}
-        described["schema_id"] = found["id"]
-        if "version" in found:
-            described["schema_version"] = found["version"]
-        return None if data is None else encoder(data), described
-
-    def shown(self, data: bytes) -> Work[tuple[bool, Any]]:
-        """Whether `data` has a known schema, and then its value in JSON."""
-        if self._registry is None or len(data) < PREFIX_BYTES or data[0]:
-            return False, None
-        codec = yield from self._schemas.load(int.from_bytes(data[1:PREFIX_BYTES], "big"))
-        if codec is not None:
-            try:
-                return True, (yield from self._schemas.read(codec, data))
-            except (ValueError, IndexError, RecursionError):
-                pass  # other data that begins like this
-        return False, None
-
-    def _register(self, form: str, subject: str, text: str, may_register: bool) -> Work[Json]:
-        """The id of a schema. Without the right to register it, it must be known."""
-        body, path = {"schema": text, "schemaType": KINDS[form]}, f"/subjects/{quote(subject, safe='')}"
-        if may_register:
-            return (yield from self._ask("POST", f"{path}/versions", body))
+            return None
+        subject = f"{self._topic}-{part}"
         try:
-            return (yield from self._ask("POST", path, body))
-        except RestError as error:
-            if self._registry is None or error.code == INVALID_SCHEMA:
+            if schema_id is None:
+                schema_id, subject = (yield from self._register(format_name, subject, text))["id"], f":.:{subject}"
+            return (yield from self._schemas.with_id(schema_id, subject)).form()
+        except ValueError as error:
+            raise _failed(error) from None
+
+    def encoded(self, form: Form | None, part: str, value: Any) -> bytes:
+        """Call it on a thread, for all records of version 2 at once."""
+        if form is None:
+            raise RestError(_MISSING[part], f"Request includes {part}s but does not include {part} schema")
+        try:
+            return self._budget.run(partial(form.write, value, is_standard=True))
+        except ValueError as error:
+            raise _not_converted(error) from None
+
+    def for_data(self, format_name: str, part: str, tree: Json, size: int) -> Work[tuple[bytes | None, Json]]:
+        """A key or value of version 3, in a record of `size` characters, and what its result says of the schema."""
+        try:
+            form, described = yield from self._named(format_name, part, tree)
+        except ValueError as error:
+            raise _failed(error) from None
+        if tree.get("data") is None:
+            return None, described
+        try:
+            work = partial(form.write, tree["data"], is_standard=True)
+            return (yield from self._schemas.convert(work, size, self._budget)), described
+        except ValueError as error:
+            raise _not_converted(error) from None
+
+    def _named(self, format_name: str, part: str, tree: Json) -> Work[tuple[Form, Json]]:
+        text, schema_id = optional(tree, "schema", str, "a text"), optional(tree, "schema_id", int, "a number")
+        if text is not None and format_name not in KINDS:
+            raise RestError(400, f"Bad Request: a schema needs a type: {', '.join(KINDS)}")
+        subject = optional(tree, "subject", str, "a text") or (yield from self._subject(format_name, part, tree))
+        version = None
+        if text is not None:
+            stored = yield from self._register(format_name, subject, text)
+            context, version = subject if subject.startswith(":.") else ":.:", stored.get("version")
+            schema = yield from self._schemas.with_id(stored["id"], context)
+        elif schema_id is not None:
+            schema = yield from self._schemas.with_id(schema_id, subject)
+        else:
+            wanted = optional(tree, "schema_version", int, "a number")
+            schema, version = yield from self._schemas.of_subject(subject, wanted)
+        described = {"type": format_name or _FORMATS[schema.kind], "subject": subject, "schema_id": schema.id}
+        return schema.form(), described | ({} if version is None else {"schema_version": version})
+
+    def _subject(self, format_name: str, part: str, tree: Json) -> Work[str]:
+        """That of `subject_name_strategy`."""
+        strategy = (optional(tree, "subject_name_strategy", str, "a text") or "TOPIC_NAME").upper()
+        if strategy not in _STRATEGIES:
+            raise RestError(400, f"Bad Request: subject_name_strategy must be one of {', '.join(_STRATEGIES)}")
+        name, schema_id = "", optional(tree, "schema_id", int, "a number")
+        if strategy != "TOPIC_NAME":
+            codecs = {}
+            if tree.get("schema") is not None:
+                codecs = yield from self._schemas.codecs_of(
+                    {"schemaType": KINDS[format_name], "schema": tree["schema"]}
+                )
+            elif schema_id is not None:
+                codecs = (yield from self._schemas.with_id(schema_id, f"{self._topic}-{part}")).codecs
+            if not codecs or not (name := codecs[min(codecs)].name):
+                raise RestError(400, f"Bad Request: {strategy} needs a schema or schema_id with a name or a title")
+        return _STRATEGIES[strategy].format(topic=self._topic, part=part, name=name)
+
+    def _register(self, format_name: str, subject: str, text: str) -> Work[Json]:
+        """Without the right to register a schema, it must be known."""
+        body, path = {"schema": text, "schemaType": KINDS[format_name]}, f"/subjects/{quote(subject, safe='')}"
+        try:
+            stored: Json = yield from self._schemas.ask(f"{path}/versions" if self._may_register else path, body)
+        except NoSchemaError as error:
+            if self._may_register or error.status != 404:
                 raise
             reason = f"the schema is not registered for {subject}; that needs the right to WRITE on TOPIC _schemas"
             raise RestError(40301, reason) from None
+        return stored
 
-    def _ask(self, method: str, path: str, body: Json | None = None) -> Work[Json]:
-        if self._registry is None:
-            message = "the Schema Registry is off; start the broker with --registry or --http"
-            raise RestError(NOT_SERIALIZABLE, f"Error serializing message. {message}")
-        data = b"" if body is None else compact_json(body).encode("utf-8", "replace")
-        headers = {"content-type": "application/json"}
-        response = yield from waited(self._registry(Request(method, path, "", headers, data)))
-        content: Json = json.loads(response.body or b"{}")
-        if response.status != 200:
-            is_invalid = response.status == 422
-            reason = f"{'Invalid schema: ' if is_invalid else 'Error serializing message. '}{content.get('message')}"
-            raise RestError(INVALID_SCHEMA if is_invalid else NOT_SERIALIZABLE, reason)
-        return content
 
-    def _encoder(self, schema_id: int) -> Work[Encoder]:
-        if self._registry is None or not 0 <= schema_id < 1 << 31:
-            yield from self._ask("GET", f"/schemas/ids/{schema_id}")
-        self._schemas.forget_missing()
-        codec = yield from self._schemas.load(schema_id)
-        if codec is None:
-            raise RestError(NOT_SERIALIZABLE, f"Error serializing message. There is no schema with id {schema_id}")
-        prefix = b"\0" + schema_id.to_bytes(4, "big")
+def _failed(error: ValueError) -> RestError:
+    if isinstance(error, NoSchemaError) and error.status != 422:
+        return RestError(NOT_SERIALIZABLE, f"Error serializing message. {error}")
+    return RestError(INVALID_SCHEMA, f"Invalid schema: {error}")
 
-        def encode(value: Any) -> bytes:
-            try:
-                return prefix + codec.write(value, b"\0")
-            except (ValueError, TypeError, RecursionError) as error:
-                raise RestError(CONVERSION_FAILED, f"Conversion of JSON to Object failed: {error}") from None
 
-        return encode
+def _not_converted(error: ValueError) -> RestError:
+    return RestError(CONVERSION_FAILED, f"Conversion of JSON to Object failed: {error}")

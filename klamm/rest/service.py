@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
 from klamm.rest.api import RestApi
-from klamm.rest.schema_values import SchemaValues
 from klamm.runtime.steps import Scope
+from klamm.schemas.lookup import Schemas
 from klamm.server.cluster_client import ClusterClient
 from klamm.server.http_services import HttpService
 from klamm.server.security.permissions import Operation, Resource, ResourceType
@@ -34,8 +34,7 @@ class RestService(HttpService):
         """`registry`: the Schema Registry of this broker, if it runs."""
         self._steps = Scope(broker.runtime.steps)
         self._cluster = ClusterClient(broker, "klamm-rest", _TIMEOUT_MS)
-        self._schemas = SchemaValues(registry, broker.runtime)
-        self._api = RestApi(self._cluster, self._schemas, self._steps)
+        self._api = RestApi(self._cluster, Schemas(registry, broker.runtime), self._steps)
 
     def needs(self, request: Request) -> Sequence[tuple[Operation, Resource]]:
         """For records, the right on their topic is enough."""

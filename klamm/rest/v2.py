@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.offsets import EARLIEST, LATEST, list_offsets
@@ -9,13 +10,21 @@ from klamm.client.producing import Appended, NewRecord
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.rest.call import Call
-from klamm.rest.errors import RestError, from_kafka, partition_not_found, topic_not_found
+from klamm.rest.errors import (
+    KEY_SCHEMA_MISSING,
+    VALUE_SCHEMA_MISSING,
+    RestError,
+    from_kafka,
+    partition_not_found,
+    topic_not_found,
+)
 from klamm.rest.values import ENCODERS, Encoder, Json, as_object, check_fields, encoded, optional
 from klamm.runtime.steps import in_parts
 
 if TYPE_CHECKING:
     from klamm.metadata.image.partition import PartitionRegistration
     from klamm.runtime.steps import Work
+    from klamm.schemas.lookup import Form
 
 MEDIA_TYPE: Final = "application/vnd.kafka.v2+json"
 _FORMATS: Final = {
@@ -95,7 +104,7 @@ def append(call: Call) -> Work[Json]:
     if form is None:
         known = ", ".join(name for name in _FORMATS if name.startswith("application/vnd"))
         raise RestError(415, f"HTTP 415 Unsupported Media Type: expected {known} or application/json")
-    body = call.body()
+    body = yield from call.aside(call.body)
     check_fields(body, _BODY_FIELDS)
     rows = body.get("records")
     if not isinstance(rows, list) or not rows:
@@ -106,33 +115,36 @@ def append(call: Call) -> Work[Json]:
         raise topic_not_found()
     if only is not None and only not in found.partitions:
         raise partition_not_found()
-    ids: dict[str, int | None] = {"key": None, "value": None}
-    encoders: dict[str, Encoder | None] = dict.fromkeys(ids, ENCODERS.get(form))
-    for part in () if form in ENCODERS else ids:
-        is_used = any(isinstance(row, dict) and row.get(part) is not None for row in rows)
-        encoders[part], ids[part] = yield from call.schemas.for_request(
-            form, found.name, part, body, is_used=is_used, may_register=call.may_register()
-        )
-    records = []
-    for number, row in enumerate(rows):
-        records.append(_record(row, number, only, encoders))
-        if number % _RECORDS_PER_STEP == _RECORDS_PER_STEP - 1:
-            yield
+    forms: dict[str, Form | None] = {"key": None, "value": None}
+    if form in ENCODERS:
+        records = yield from call.aside(lambda: _records(rows, only, dict.fromkeys(forms, ENCODERS[form])))
+    else:
+        values = call.schema_values(found.name)
+        for part in forms:
+            forms[part] = yield from values.for_request(form, part, body)
+        encoders: dict[str, Encoder] = {part: partial(values.encoded, forms[part], part) for part in forms}
+        records = yield from call.schemas.aside(lambda: _records(rows, only, encoders))
     results = yield from call.produce(found, records)
     rows_out = []
     for some in in_parts(results, _RECORDS_PER_STEP):
         rows_out += [_result(result) for result in some]
         yield
-    return {"offsets": rows_out, "key_schema_id": ids["key"], "value_schema_id": ids["value"]}
+    return {"offsets": rows_out, **{f"{part}_schema_id": each and each.schema.id for part, each in forms.items()}}
 
 
-def _record(row: Any, number: int, only: int | None, encoders: dict[str, Encoder | None]) -> NewRecord:
+def _records(rows: list[Any], only: int | None, encoders: dict[str, Encoder]) -> list[NewRecord]:
+    return [_record(row, number, only, encoders) for number, row in enumerate(rows)]
+
+
+def _record(row: Any, number: int, only: int | None, encoders: dict[str, Encoder]) -> NewRecord:
     tree = as_object(row, f"records[{number}]")
     check_fields(tree, _RECORD_FIELDS)
     wanted = optional(tree, "partition", int, "a number")
     try:
         key, value = encoded(encoders["key"], tree.get("key")), encoded(encoders["value"], tree.get("value"))
     except RestError as error:
+        if error.code in (KEY_SCHEMA_MISSING, VALUE_SCHEMA_MISSING):
+            raise
         raise RestError(422 if error.code == 400 else error.code, f"records[{number}]: {error.message}") from None
     return NewRecord(only if wanted is None else wanted, key, value)
 

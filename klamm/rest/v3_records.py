@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.producing import Appended, NewRecord
@@ -10,10 +11,10 @@ from klamm.http.message import Response
 from klamm.kproto.errors import KafkaError
 from klamm.rest.call import Call
 from klamm.rest.errors import RestError, from_kafka, partition_not_found
-from klamm.rest.schema_values import KINDS
+from klamm.rest.schema_values import KINDS, SchemaValues
 from klamm.rest.v3_resources import Links
 from klamm.rest.values import ENCODERS, Json, as_object, check_fields, encoded, from_base64, optional
-from klamm.runtime.steps import in_parts
+from klamm.runtime.steps import Pace, in_parts
 from klamm.schemas.json_text import compact_json
 
 if TYPE_CHECKING:
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
 _FIELDS: Final = frozenset({"partition_id", "headers", "key", "value", "timestamp"})
 _PARTS: Final = ("key", "value")
 _RECORDS_PER_STEP: Final = 50
+_LONG_RECORD: Final = 500
 _TIMESTAMP_MAX: Final = 253_402_300_799_999
 """The end of the year 9999: later times have no text."""
 
@@ -34,13 +36,14 @@ def append(call: Call) -> Work[Response]:
         raise RestError(40403, "This server does not host this topic-partition.")
     results: list[Json] = []
     waiting: list[tuple[int, NewRecord]] = []
-    for count, body in enumerate(call.bodies(), 1):
-        if not count % _RECORDS_PER_STEP:
+    values, bodies = call.schema_values(topic.name), (yield from call.aside(lambda: list(call.bodies())))
+    for count, (body, size) in enumerate(bodies, 1):
+        if not count % _RECORDS_PER_STEP or size > _LONG_RECORD:
             yield
         try:
             if isinstance(body, RestError):
                 raise body
-            record, described = yield from _record(call, topic.name, body)
+            record, described = yield from _record(call, values, body, size)
             if record.partition is not None and record.partition not in topic.partitions:
                 raise partition_not_found()
         except RestError as error:
@@ -62,7 +65,7 @@ def append(call: Call) -> Work[Response]:
     return Response(200, b"".join(lines))
 
 
-def _record(call: Call, topic: str, body: Json) -> Work[tuple[NewRecord, Json]]:
+def _record(call: Call, values: SchemaValues, body: Json, size: int) -> Work[tuple[NewRecord, Json]]:
     """A record, and what the result says of its key and value."""
     check_fields(body, _FIELDS)
     data: dict[str, bytes | None] = {}
@@ -75,13 +78,11 @@ def _record(call: Call, topic: str, body: Json) -> Work[tuple[NewRecord, Json]]:
         tree = as_object(tree, part)
         form = str(tree.get("type") or "").upper()
         if form in ENCODERS:
-            data[part] = encoded(ENCODERS[form], tree.get("data"))
+            data[part] = yield from call.schemas.aside(partial(encoded, ENCODERS[form], tree.get("data")), size)
             described[part] = {"type": form}
         elif not form or form in KINDS:
             try:
-                data[part], described[part] = yield from call.schemas.for_data(
-                    form, topic, part, tree, may_register=call.may_register()
-                )
+                data[part], described[part] = yield from values.for_data(form, part, tree, size)
             except RestError as error:
                 if form or "schema_id" in tree:
                     raise
@@ -91,8 +92,10 @@ def _record(call: Call, topic: str, body: Json) -> Work[tuple[NewRecord, Json]]:
             expected = ", ".join((*ENCODERS, *KINDS))
             raise RestError(400, f"Bad Request: type {form} is not valid; expected {expected}")
         described[part]["size"] = len(data[part] or b"")
-    headers = []
+    headers, pace = [], Pace()
     for number, row in enumerate(optional(body, "headers", list, "a list") or ()):
+        if pace.is_over():
+            yield
         header = as_object(row, f"headers[{number}]")
         name, value = optional(header, "name", str, "a text"), header.get("value")
         if name is None:

@@ -8,24 +8,28 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from klamm.rest.errors import RestError
-from klamm.schemas.json_text import compact_json
+from klamm.schemas.exact_json import json_bytes, write_exact
 
 Json = dict[str, Any]
 
 
 def from_json(value: Any) -> bytes:
-    return compact_json(value).encode("utf-8", "replace")
+    """Raises RestError."""
+    try:
+        return json_bytes(write_exact(value))
+    except ValueError as error:
+        raise RestError(400, str(error)) from None
 
 
 def from_base64(value: Any) -> bytes:
     """Raises RestError."""
     if not isinstance(value, str):
-        raise RestError(400, f"data={compact_json(value)[:200]} is not a base64 string.")
+        raise RestError(400, f"data={from_json(value).decode()[:200]} is not a base64 string.")
     text = "".join(value.split()).replace("-", "+").replace("_", "/")
     try:
         return base64.b64decode(text + "=" * (-len(text) % 4), validate=True)
     except (binascii.Error, ValueError):
-        raise RestError(400, f"data={compact_json(value)[:200]} is not a valid base64 string.") from None
+        raise RestError(400, f"data={from_json(value).decode()[:200]} is not a valid base64 string.") from None
 
 
 def as_base64(data: bytes) -> str:
@@ -35,17 +39,20 @@ def as_base64(data: bytes) -> str:
 def from_text(value: Any) -> bytes:
     """Raises RestError."""
     if not isinstance(value, str):
-        raise RestError(400, f"data={compact_json(value)[:200]} is not a string.")
-    return value.encode("utf-8", "replace")
+        raise RestError(400, f"data={from_json(value).decode()[:200]} is not a string.")
+    try:
+        return value.encode()
+    except UnicodeEncodeError:
+        raise RestError(400, "data has half of a surrogate pair, which is not valid Unicode.") from None
 
 
 Encoder = Callable[[Any], bytes]
 ENCODERS: Final[dict[str, Encoder]] = {"JSON": from_json, "BINARY": from_base64, "STRING": from_text}
 
 
-def encoded(encoder: Encoder | None, value: Any) -> bytes | None:
-    """JSON's null is a record without a key or value, which needs no encoder."""
-    return None if value is None or encoder is None else encoder(value)
+def encoded(encoder: Encoder, value: Any) -> bytes | None:
+    """JSON's null is a record without a key or value."""
+    return None if value is None else encoder(value)
 
 
 def as_object(tree: Any, name: str) -> Json:

@@ -128,7 +128,7 @@ def test_a_value_that_is_nested_too_deeply_for_json(console: Console) -> None:
     data = b"\0" + schema_id.to_bytes(4, "big") + b"[" * 100_000
     console.post("records", topic="deep", value={"format": "base64", "text": base64.b64encode(data).decode()})
     (row,) = console.get("records", topic="deep")["records"]
-    assert "recursion" in row["value"]["problem"]
+    assert "nested too deeply" in row["value"]["problem"]
 
 
 def test_offsets_of_a_group(console: Console) -> None:
@@ -153,7 +153,7 @@ def test_export(console: Console) -> None:
     console.post("topics", name="exported")
     console.post("records", topic="exported", key="=1+1", value='{"a": 1}', timestamp=0)
     text = console.ask("/api/export?topic=exported&format=csv").body.decode("utf-8-sig")
-    assert text.splitlines()[1] == '0,0,1970-01-01T00:00:00.000+00:00,"\'=1+1","{""a"": 1}",""'
+    assert text.splitlines()[1] == '0,0,1970-01-01T00:00:00.000+00:00,"\'=1+1","{""a"": 1}","",text,json,,'
     (line,) = console.ask("/api/export?topic=exported&format=jsonl").body.splitlines()
     assert json.loads(line)["value"] == {"a": 1}
 

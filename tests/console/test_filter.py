@@ -12,12 +12,12 @@ from hypothesis import strategies as st
 
 from klamm.console.errors import ConsoleError
 from klamm.console.export import csv_cell, writer
-from klamm.console.record_filter import Candidate, parse_filter
-from klamm.console.schemas import Schemas
+from klamm.console.record_filter import parse_filter
+from klamm.console.shown import Decoders, ShownRecord
 from klamm.kproto.records import Record
-from klamm.runtime.runtime import Runtime
+from klamm.runtime.steps import do_at_once
 from klamm.schemas.json_text import read_json
-from tests.clock import FakeClock
+from klamm.schemas.lookup import Schemas
 
 VALUE = {"id": 7, "name": "Ann Lee", "tags": ["a", {"b": None}], "total": 12.5, "ok": True}
 RECORD = Record(5, 1000, b"Key-1", json.dumps(VALUE).encode(), (("trace", b"AB12"),))
@@ -27,7 +27,7 @@ NUMBER = Record(6, 1000, (42).to_bytes(8, "big"), None)
 def matches(text: str, record: Record = RECORD) -> bool:
     test = parse_filter(text)
     assert test is not None
-    return test(Candidate("t", 3, record, Schemas(None, Runtime(FakeClock()))))
+    return do_at_once(ShownRecord("t", 3, record, Decoders(Schemas(None))).evaluate(test))
 
 
 @pytest.mark.parametrize(
@@ -87,8 +87,8 @@ def test_invalid_filters_name_the_place(text: str) -> None:
     ("kind", "text", "expected"),
     [
         ("json", '{"a":\r\n 12345678901234567.8901}', '{"a":   12345678901234567.8901}'),
-        ("avro", '{"a": NaN, "b": [-Infinity]}', '{"a": "NaN", "b": ["-Infinity"]}'),
-        ("json", "{not JSON", '"{not JSON"'),
+        ("internal", '{"a": NaN, "b": [-Infinity]}', '{"a": "NaN", "b": ["-Infinity"]}'),
+        ("double", "NaN", '"NaN"'),
         ("long", "42", "42"),
         ("text", "42", '"42"'),
         ("null", "", "null"),
@@ -98,7 +98,8 @@ def test_values_in_lines_of_json(kind: str, text: str, expected: str) -> None:
     _, _, formatted = writer("jsonl")
     part = {"kind": kind, "text": text}
     line = formatted([{"offset": 1, "key": part, "value": part, "headers": []}])
-    assert line == f'{{"offset": 1, "key": {expected}, "value": {expected}, "headers": []}}\n'
+    kinds = f'"key_kind": "{kind}", "value_kind": "{kind}"'
+    assert line == f'{{"offset": 1, "key": {expected}, "value": {expected}, "headers": [], {kinds}}}\n'
     read_json(line)
 
 
@@ -108,7 +109,7 @@ def test_any_text_is_a_filter_or_refused(text: str) -> None:
         test = parse_filter(text)
     except ConsoleError:
         return
-    assert test is None or test(Candidate("t", 0, RECORD, Schemas(None, Runtime(FakeClock())))) in (True, False)
+    assert test is None or matches(text) in (True, False)
 
 
 @given(st.text(min_size=1).filter(str.strip))
@@ -125,3 +126,25 @@ def test_a_cell_is_text_for_a_spreadsheet(text: str) -> None:
     assert found in (text, f"'{text}")
     is_number = found.lstrip("+-").replace(".", "", 1).isdecimal()
     assert is_number or not found.lstrip().startswith(("=", "+", "-", "@"))
+
+
+def test_the_apostrophe_of_a_cell_can_be_undone() -> None:
+    assert len({csv_cell(text) for text in ("=1", "'=1", "''=1")}) == 3
+
+
+@pytest.mark.parametrize(
+    ("text", "is_match"),
+    [
+        ("value.exact=12345678901234567.89", True),
+        ("value.exact=12345678901234567.88", False),
+        ("value.exact>12345678901234567.88", True),
+        ("value.at>2026-01-01T00:30:00+01:00", True),
+        ("value.at=2026-01-01T01:00:00+01:00", True),
+        ("value.at<2026-01-01", False),
+        ("value.price>9.5", True),
+        ("value.id=7.0", True),
+    ],
+)
+def test_numbers_and_times_are_compared_as_such(text: str, is_match: bool) -> None:
+    value = b'{"exact": 12345678901234567.89, "at": "2026-01-01T00:00:00.000Z", "price": "10.00", "id": 7}'
+    assert matches(text, Record(0, 0, None, value)) is is_match

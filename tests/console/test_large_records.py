@@ -6,8 +6,7 @@ import json
 
 import pytest
 
-from klamm.console.avro_data import write_avro
-from klamm.schemas.avro.parser import parse_avro
+from klamm.kproto.varint import write_varint
 from tests.loop_watchdog import LoopWatchdog
 from tests.served_node import served_node
 
@@ -32,7 +31,7 @@ async def test_lists_of_large_records() -> None:
 @pytest.mark.soak
 async def test_a_large_value_with_a_schema() -> None:
     schema = '{"type": "array", "items": "int"}'
-    data = write_avro(parse_avro(schema), list(range(200_000)))
+    data = b"".join(map(write_varint, [200_000, *range(200_000), 0]))
     async with served_node("registry", "console") as served:
         response = await served.http("POST", "/subjects/s/versions", {"schema": schema}, service="registry")
         await served.create("avro")

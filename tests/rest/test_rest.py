@@ -25,7 +25,6 @@ from klamm.kproto.records import Record, build_batch
 from klamm.presets.certificates import certificates
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TlsClientNetwork
-from klamm.schemas.json_text import read_json
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.network.broker_channels import BrokerChannels
 from tests.loop_watchdog import LoopWatchdog
@@ -433,8 +432,8 @@ class TestReading:
     async def test_numbers_that_json_does_not_have(self, served: ServedNode) -> None:
         await served.produce("orders", b"NaN", b'{"a":-Infinity}', b"1e999", b"[1e999]")
         response = await served.http("GET", "/topics/orders/records", service="rest")
-        rows = [read_json(line) for line in response.body.splitlines()]
-        assert [row["value"] for row in rows] == ["NaN", '{"a":-Infinity}', "Infinity", ["Infinity"]]
+        rows = [json.loads(line, parse_float=str) for line in response.body.splitlines()]
+        assert [row["value"] for row in rows] == ["NaN", '{"a":-Infinity}', "1e999", ["1e999"]]
 
     @pytest.mark.parametrize("served", [("console",)], indirect=True)
     async def test_only_committed_records(self, served: ServedNode) -> None:
@@ -484,7 +483,7 @@ class TestReading:
             raise ZeroDivisionError("a fault")
 
         await served.produce("orders", b"1")
-        monkeypatch.setattr("klamm.rest.reading.shown", fail)
+        monkeypatch.setattr("klamm.rest.reading._shown", fail)
         with pytest.raises(ConnectionError):
             await read(served)
         assert "a fault" in caplog.text
@@ -517,7 +516,7 @@ class TestReading:
             ("partition=5", "has no partition 5"),
             ("limit=x", "limit='x' is not valid"),
             ("follow=maybe", "expected 1 or 0"),
-            ("format=xml", "expected auto, string, binary"),
+            ("format=xml", "expected auto, readable, string, binary"),
         ],
     )
     async def test_errors(self, served: ServedNode, query: str, message: str) -> None:

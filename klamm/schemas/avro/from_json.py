@@ -1,0 +1,179 @@
+"""Checks a JSON value against its Avro schema, chooses the branches of unions, and prepares it for fastavro."""
+
+from __future__ import annotations
+
+from typing import Any, Final, Literal
+
+from klamm.schemas.avro import logical
+from klamm.schemas.avro.schema import AvroSchema
+from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
+from klamm.schemas.values import MismatchError, expected, real_number, whole_number
+
+Decimals = Literal["number", "bytes", "either"]
+"""What a text for a decimal is."""
+
+_BITS: Final = {"int": 31, "long": 63}
+BRANCH: Final = "branch"
+"""The field of the record that stands for a branch in the schemas for fastavro."""
+
+
+def branch_name(union: AvroSchema, branch: AvroSchema) -> str:
+    return f"branch_{id(union)}_{id(branch)}"
+
+
+class FromJson:
+    """For one value. Raises MismatchError."""
+
+    def __init__(self, decimals: Decimals) -> None:
+        self._decimals = decimals
+        self._chosen: dict[tuple[int, int], tuple[str, Any] | MismatchError] = {}
+        """By the ids of a union and a value. Without it, the attempts could double with each level."""
+
+    def datum(self, schema: AvroSchema, value: Any) -> Any:
+        spend()
+        if schema.type_name == "union":
+            return self._union(schema, value)
+        if not (schema.is_record or schema.of):
+            return _scalar(schema, value, self._decimals, is_lenient=True)
+        if not isinstance(value, list if schema.type_name == "array" else dict):
+            raise expected(schema.full_name, value)
+        step: Any = 0
+        parts: Any = [None] * len(value) if isinstance(value, list) else {}
+        enter()
+        try:
+            if schema.of is not None:
+                for step in range(len(value)) if isinstance(value, list) else value:
+                    parts[step] = self.datum(schema.of, value[step])
+            for field in schema.fields:
+                step = field.name
+                if step in value:
+                    parts[step] = self.datum(field.schema, value[step])
+                elif field.has_default:
+                    parts[step] = FromJson("bytes").datum(field.schema, field.default)
+                else:
+                    raise MismatchError("it is missing, and has no default")
+        except MismatchError as error:
+            raise error.at(step) from None
+        finally:
+            leave()
+        if isinstance(value, dict) and not value.keys() <= parts.keys():
+            unknown = next(name for name in value if name not in parts)
+            raise MismatchError(f"{schema.full_name} has no field {unknown[:100]}")
+        return parts
+
+    def _union(self, union: AvroSchema, value: Any) -> tuple[str, Any]:
+        if not isinstance(value, dict | list):
+            decimals: Decimals = "bytes" if self._decimals == "bytes" else "number"  # Avro's JSON would name the branch
+            for branch in fitting(union, value, decimals):
+                return branch_name(union, branch), {BRANCH: _scalar(branch, value, decimals, is_lenient=True)}
+            raise self._why_not(union, value)
+        key = id(union), id(value)
+        if key not in self._chosen:
+            self._chosen[key] = self._choose(union, value)
+        if isinstance(chosen := self._chosen[key], MismatchError):
+            raise chosen.with_traceback(None)
+        return chosen
+
+    def _choose(self, union: AvroSchema, value: Any) -> tuple[str, Any] | MismatchError:
+        attempts = [(branch, value) for branch in fitting(union, value)]
+        if self._decimals != "bytes" and (named := named_branch(union, value)):  # a default names no branch
+            attempts.insert(0, (named, value[named.full_name]))
+        errors = []
+        for branch, inner in attempts:
+            try:
+                return branch_name(union, branch), {BRANCH: self.datum(branch, inner)}
+            except MismatchError as error:
+                errors.append(error.with_traceback(None))
+        return max(errors, key=lambda error: len(error.path)) if errors else self._why_not(union, value)
+
+    def _why_not(self, union: AvroSchema, value: Any) -> MismatchError:
+        others = [branch for branch in union.branches if branch.type_name != "null"]
+        if len(others) == 1:
+            try:
+                FromJson("number").datum(others[0], value)
+            except MismatchError as error:
+                return error
+        return expected(" or ".join(branch.full_name for branch in union.branches[:20]), value)
+
+
+def named_branch(union: AvroSchema, value: Any) -> AvroSchema | None:
+    """That of a value such as `{"string": "x"}`."""
+    if not isinstance(value, dict) or len(value) != 1:
+        return None
+    return next((branch for branch in union.branches if branch.full_name in value), None)
+
+
+def fitting(union: AvroSchema, value: Any, decimals: Decimals = "number") -> list[AvroSchema]:
+    """The branches that a value without a name may be of, the best first. Of a record only the field names count."""
+    spend(len(union.branches) // 2)
+    if isinstance(value, list):
+        return [branch for branch in union.branches if branch.type_name == "array"]
+    if isinstance(value, dict):
+        return [branch for branch in union.branches if branch.type_name == "map" or _has_fields(branch, value)]
+    scalars = [branch for branch in union.branches if (branch.type_name == "null") == (value is None)]
+    for is_lenient in (False, True):
+        if branches := [branch for branch in scalars if _fits(branch, value, decimals, is_lenient)]:
+            return branches
+    return []
+
+
+def _has_fields(schema: AvroSchema, value: dict[str, Any]) -> bool:
+    if not schema.is_record or not value.keys() <= schema.fields_by_name.keys():
+        return False
+    spend(len(schema.fields) // 8)
+    return all(field.has_default or field.name in value for field in schema.fields)
+
+
+def _fits(schema: AvroSchema, value: Any, decimals: Decimals, is_lenient: bool) -> bool:
+    try:
+        _scalar(schema, value, decimals, is_lenient=is_lenient)
+    except MismatchError:
+        return False
+    return True
+
+
+def _scalar(schema: AvroSchema, value: Any, decimals: Decimals, *, is_lenient: bool) -> Any:
+    """`is_lenient`: also the forms that another branch has the first right to, such as a date as text."""
+    kind, meaning = schema.type_name, logical.logical_type(schema) if schema.props else ""
+    if isinstance(value, str):
+        spend(len(value) // CHARACTERS_PER_ITEM)
+        return _from_text(schema, value, meaning, decimals, is_lenient)
+    if meaning == "decimal":
+        return logical.decimal_bytes(schema, value)
+    if kind in _BITS:
+        number = value if type(value) is int else whole_number(value) if is_lenient or repr(value) == "-0" else None
+        if number is not None and -(1 << _BITS[kind]) <= number < 1 << _BITS[kind]:
+            return number
+    elif kind in ("float", "double"):
+        return real_number(value, is_single=kind == "float")
+    elif (kind == "null" and value is None) or (kind == "boolean" and isinstance(value, bool)):
+        return value
+    raise expected(schema.full_name, value)
+
+
+def _from_text(schema: AvroSchema, text: str, meaning: str, decimals: Decimals, is_lenient: bool) -> Any:
+    kind = schema.type_name
+    if kind == "string":
+        return text
+    if kind == "enum":
+        spend(len(schema.symbols) // CHARACTERS_PER_ITEM)
+        if text not in schema.symbols:
+            raise expected(f"one of {', '.join(schema.symbols[:50])}", text)
+        return schema.symbols.index(text)
+    if meaning == "decimal" and decimals != "bytes":
+        if decimals == "number" or not logical.is_decimal_bytes(schema, text):
+            return logical.decimal_bytes(schema, text)
+    elif meaning == "uuid" and is_lenient and len(text) != schema.size:
+        return logical.uuid_bytes(text)
+    elif kind in _BITS and meaning and is_lenient:
+        return _scalar(schema, logical.time_number(meaning, text), decimals, is_lenient=False)
+    elif kind in ("float", "double") and is_lenient:
+        return real_number(text, is_single=kind == "float")
+    if kind not in ("bytes", "fixed"):
+        raise expected(schema.full_name, text)
+    if kind == "fixed" and len(text) != schema.size:
+        raise MismatchError(f"{schema.full_name} has {schema.size} bytes, not {len(text)}")
+    try:
+        return text.encode("latin-1")
+    except UnicodeEncodeError:
+        raise expected("bytes, with characters up to \\u00ff", text) from None

@@ -1,0 +1,246 @@
+"""Values of JSON Schema: plain JSON, which `jsonschema` checks before it is written.
+
+References lead only to the schemas that the registry names. `format` is an annotation, as in the standard.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from fractions import Fraction
+from functools import cache, lru_cache, partial
+from itertools import islice
+from typing import Any, Final
+
+import regex
+from jsonschema import Draft7Validator, ValidationError, validators
+from referencing import Registry, Resource
+from referencing.exceptions import NoSuchResource, Unresolvable
+from referencing.jsonschema import specification_with
+
+from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
+from klamm.schemas.exact_json import decimal_of, json_bytes, read_exact, write_exact
+from klamm.schemas.json_schema.example import example
+from klamm.schemas.values import MismatchError
+
+_Errors = Iterator[ValidationError]
+
+_KEYWORD_LEVELS: Final = 220
+"""A level of a value takes about two: `properties` and `$ref`."""
+_KEYWORD_ITEMS: Final = 3
+"""A keyword takes as long as so many items of other values."""
+_QUICK_MATCH_S, _MATCH_S, _SLOW_MATCH_ITEMS = 0.005, 1.0, 100_000
+_REPEATS: Final = re.compile(r"(\)?)\{(\d{1,9})")
+_REPEATS_MAX: Final = 20_000
+"""`regex` makes a copy of an expression for each repetition that it needs."""
+_MAY_BACKTRACK: Final = re.compile(r"\)[*+{]|(?:[*+{][^*+{]*+){3}")
+_DIGITS_MAX: Final = 1000
+
+
+class JsonSchemaCodec:
+    """A `Codec`. `referenced`: the texts of other schemas, by the names of the references."""
+
+    def __init__(self, text: str, referenced: Mapping[str, str]) -> None:
+        tree = read_exact(text)
+        root = tree if isinstance(tree, dict) else {}
+        self.name = str(root.get("title") or "")
+        dialect = str(root.get("$schema")).replace("https://json-schema.org/draft-0", "http://json-schema.org/draft-0")
+        draft: Any = validators.validator_for({"$schema": dialect}, default=Draft7Validator)
+        specification = specification_with(draft.ID_OF(draft.META_SCHEMA))
+        others = {name: read_exact(other) for name, other in referenced.items()}
+        # The library checks it with `re`, which has no time limit.
+        ignored = "unevaluatedProperties" if _may_backtrack([tree, *others.values()]) else ""
+        resources = {name: specification.create_resource(_prepared(other, ignored)) for name, other in others.items()}
+        registry: Registry[Any] = Registry(retrieve=partial(_retrieve, resources))  # type: ignore[call-arg]
+        self._root = specification.create_resource(_prepared(tree, ignored))
+        self._registry = registry.with_resources([*resources.items(), (self._root.id() or "", self._root)]).crawl()
+        self._validator = _counting(draft)(self._root.contents, registry=self._registry)
+
+    def read(self, data: bytes, *, is_readable: bool) -> Any:
+        spend(len(data) // 8)
+        return read_exact(data.decode())
+
+    def write(self, value: Any, *, is_standard: bool = False) -> bytes:
+        try:
+            error = next(self._validator.iter_errors(_brief(value)), None)
+        except Unresolvable as missing:
+            raise ValueError(f"the schema refers to {missing.ref}, which is not among its references") from None
+        if error is None:
+            return json_bytes(write_exact(value))
+        while error.context:  # the alternative that has come furthest
+            error = max(error.context, key=lambda inner: len(inner.path))
+        mismatch = MismatchError(error.message[:300])
+        for step in reversed(error.absolute_path):
+            mismatch = mismatch.at(step)
+        raise mismatch
+
+    def example(self) -> Any:
+        try:
+            return example(self._root.contents, self._registry.resolver_with_root(self._root))
+        except (Unresolvable, TypeError, AttributeError, ArithmeticError) as error:
+            raise ValueError(f"the schema is not valid: {error}") from None
+
+
+def _retrieve(resources: Mapping[str, Resource[Any]], address: str) -> Resource[Any]:
+    """A relative name has been joined to the `$id` of its schema."""
+    for name, resource in resources.items():
+        if f"/{address}".endswith(f"/{name.lstrip('./')}"):
+            return resource
+    raise NoSuchResource(ref=address)  # type: ignore[call-arg]
+
+
+def _may_backtrack(tree: Any) -> bool:
+    """Whether an expression for the names of properties could take long."""
+    if not isinstance(tree, dict):
+        return isinstance(tree, list) and any(map(_may_backtrack, tree))
+    patterns = tree.get("patternProperties")
+    return (isinstance(patterns, dict) and any(map(_is_risky, patterns))) or any(map(_may_backtrack, tree.values()))
+
+
+def _is_risky(pattern: str) -> bool:
+    try:
+        return bool(_MAY_BACKTRACK.search(pattern)) or not re.compile(pattern)
+    except (re.error, OverflowError):
+        return True
+
+
+def _prepared(tree: Any, ignored: str) -> Any:
+    """Without `$schema`, with which the library would change to a validator that does not count."""
+    if isinstance(tree, list):
+        return _List(_prepared(item, ignored) for item in tree)
+    if not isinstance(tree, dict):
+        return tree
+    kept = {name: item for name, item in tree.items() if name != "$schema" or not isinstance(item, str)}
+    return _Object(
+        (name, item if name in ("const", "enum") else _prepared(item, ignored))
+        for name, item in kept.items()
+        if not ignored or name != ignored
+    )
+
+
+class _Object(dict[str, Any]):
+    """The library puts the `repr` of a value into each error, also into those of alternatives that it drops."""
+
+    def __repr__(self) -> str:
+        return "{...}"
+
+
+class _List(list[Any]):
+    def __repr__(self) -> str:
+        return repr(self[:10]) if not any(isinstance(item, list) for item in self[:10]) else "[...]"
+
+
+def _brief(value: Any) -> Any:
+    spend()
+    if not isinstance(value, dict | list):
+        return value
+    enter()
+    brief = _List(map(_brief, value)) if isinstance(value, list) else _Object({k: _brief(v) for k, v in value.items()})
+    leave()
+    return brief
+
+
+@cache
+def _counting(draft: Any) -> Any:
+    keywords = draft.VALIDATORS | {name: check for name, check in _OWN_KEYWORDS.items() if name in draft.VALIDATORS}
+    counted = {name: partial(_counted, name in ("type", "$ref"), check) for name, check in keywords.items()}
+    return validators.extend(draft, counted)  # type: ignore[no-untyped-call]
+
+
+def _counted(
+    is_shallow: bool, check: Callable[..., Any], validator: Any, wanted: Any, value: Any, schema: Any
+) -> list[Any]:
+    """The first error of a keyword."""
+    sizes = (len(each) for each in (wanted, value) if isinstance(each, dict | list) and not is_shallow)
+    spend(_KEYWORD_ITEMS + sum(sizes) // 2 + (len(value) // CHARACTERS_PER_ITEM if isinstance(value, str) else 0))
+    enter(_KEYWORD_LEVELS)
+    try:
+        return list(islice(check(validator, wanted, value, schema) or (), 1))
+    except (TypeError, AttributeError):  # a keyword of another draft, in a schema that was imported
+        return []
+    finally:
+        leave()
+
+
+def _is_found(pattern: str, text: str) -> bool | None:
+    """None if the expression cannot be used here: Java has some more."""
+    if (compiled := _compiled(pattern)) is None:
+        return None
+    with suppress(TimeoutError):
+        return compiled.search(text, timeout=_QUICK_MATCH_S, concurrent=False) is not None
+    spend(_SLOW_MATCH_ITEMS)
+    try:
+        return compiled.search(text, timeout=_MATCH_S, concurrent=True) is not None
+    except TimeoutError:
+        raise ValueError(f"the pattern {pattern[:100]} takes more than {_MATCH_S:g} s for a text") from None
+
+
+@lru_cache(maxsize=256)
+def _compiled(pattern: str) -> Any:
+    counts = [(bool(group), max(int(count), 1)) for group, count in _REPEATS.findall(pattern)]
+    of_groups = math.prod(count for is_group, count in counts if is_group)
+    if of_groups * max((count for is_group, count in counts if not is_group), default=1) > _REPEATS_MAX:
+        return None
+    try:
+        return regex.compile(pattern, regex.V0, cache_pattern=False)
+    except (regex.error, ValueError):
+        return None
+
+
+def _pattern(validator: Any, pattern: str, value: Any, schema: Any) -> _Errors:
+    if isinstance(value, str) and _is_found(pattern, value) is False:
+        yield ValidationError(f"{value[:100]!r} does not match {pattern!r}")
+
+
+def _pattern_properties(validator: Any, patterns: Any, value: Any, schema: Any) -> _Errors:
+    for name, item in value.items() if isinstance(value, dict) else ():
+        spend(len(patterns))
+        for pattern, inner in patterns.items():
+            if _is_found(pattern, name):
+                yield from validator.descend(item, inner, path=name)
+
+
+def _additional_properties(validator: Any, inner: Any, value: Any, schema: Any) -> _Errors:
+    known, patterns = schema.get("properties", ()), schema.get("patternProperties", ())
+    for name, item in value.items() if isinstance(value, dict) else ():
+        spend(len(patterns))
+        if name not in known and all(_is_found(pattern, name) is False for pattern in patterns):
+            if inner is False:
+                yield ValidationError(f"the schema has no property {name!r}")
+            yield from validator.descend(item, inner, path=name)
+
+
+def _unique_items(validator: Any, is_unique: Any, value: Any, schema: Any) -> _Errors:
+    if is_unique and isinstance(value, list) and len({_hashable(item) for item in value}) < len(value):
+        yield ValidationError("the items of the list are not unique")
+
+
+def _hashable(value: Any) -> object:
+    spend()
+    if isinstance(value, dict):
+        return frozenset((name, _hashable(item)) for name, item in value.items())
+    if isinstance(value, list):
+        return tuple(map(_hashable, value))
+    return repr(value).encode() if isinstance(value, bool) else value if isinstance(value, str) else decimal_of(value)
+
+
+def _multiple_of(validator: Any, unit: Any, value: Any, schema: Any) -> _Errors:
+    number, step = None if isinstance(value, str) else decimal_of(value), decimal_of(unit)
+    if number is None or not step:
+        return
+    if max(max(abs(each.adjusted()), len(each.as_tuple().digits)) for each in (number, step)) > _DIGITS_MAX:
+        raise ValueError(f"multipleOf is checked for numbers of up to {_DIGITS_MAX} digits")
+    if Fraction(number) % Fraction(step):
+        yield ValidationError(f"{value!r} is not a multiple of {unit!r}")
+
+
+_OWN_KEYWORDS: Final = {
+    # Those of the library use `re`, which has no time limit.
+    "pattern": _pattern,
+    "patternProperties": _pattern_properties,
+    "additionalProperties": _additional_properties,
+    "uniqueItems": _unique_items,  # it compares each object with each
+    "multipleOf": _multiple_of,  # with floats, 0.07 is no multiple of 0.01
+}

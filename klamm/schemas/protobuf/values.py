@@ -1,0 +1,403 @@
+"""Values of Protobuf, through its own library, in its standard JSON.
+
+klamm goes through nested messages itself, to count them and to name the place of an error. It shows the field names of
+the .proto file, 64-bit integers as numbers, and unknown fields by their number. A well-known type can also be given
+as the message that it is, such as `{"seconds": 5}`.
+"""
+
+from __future__ import annotations
+
+import base64
+import re
+from operator import attrgetter
+from typing import Any, Final
+
+from google.protobuf import json_format
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
+from google.protobuf.descriptor_pb2 import FieldDescriptorProto
+from google.protobuf.empty_pb2 import Empty
+from google.protobuf.message import Error, Message
+from google.protobuf.message_factory import GetMessageClass
+from google.protobuf.unknown_fields import UnknownFieldSet
+
+from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
+from klamm.schemas.exact_json import Number, decimal_of, write_exact
+from klamm.schemas.values import MismatchError, expected, real_number, shown_real, whole_number
+
+_ANY, _VALUE, _STRUCT, _LIST = (f"google.protobuf.{name}" for name in ("Any", "Value", "Struct", "ListValue"))
+_NULL: Final = "google.protobuf.NullValue"
+_WRAPPED: Final = ("Double", "Float", "Int64", "UInt64", "Int32", "UInt32", "Bool", "String", "Bytes")
+_WRAPPERS: Final = frozenset(f"google.protobuf.{name}Value" for name in _WRAPPED)
+_EXAMPLES: Final[dict[str, Any]] = {
+    "google.protobuf.Timestamp": "2026-01-01T00:00:00Z",
+    "google.protobuf.Duration": "1s",
+    "google.protobuf.FieldMask": "name",
+    _ANY: {},
+    _VALUE: "text",
+    _STRUCT: {"key": "text"},
+    _LIST: ["text"],
+}
+_WELL_KNOWN: Final = _WRAPPERS | _EXAMPLES.keys()
+"""Those with a JSON form of their own."""
+_KINDS: Final = frozenset(f"{name}_value" for name in ("null", "number", "string", "bool", "struct", "list"))
+_REALS: Final = (FieldDescriptor.CPPTYPE_FLOAT, FieldDescriptor.CPPTYPE_DOUBLE)
+_INTEGERS: Final = {
+    FieldDescriptor.CPPTYPE_INT32: range(-1 << 31, 1 << 31),
+    FieldDescriptor.CPPTYPE_INT64: range(-1 << 63, 1 << 63),
+    FieldDescriptor.CPPTYPE_UINT32: range(1 << 32),
+    FieldDescriptor.CPPTYPE_UINT64: range(1 << 64),
+}
+_SURROGATE: Final = re.compile(r"[\ud800-\udfff]")
+_BASE64: Final = re.compile(r"[A-Za-z0-9+/_-]*+={0,2}")
+_NUMBER: Final = attrgetter("number")
+_UNCOUNTED_BYTES: Final = 1024
+_EXAMPLE_LEVELS: Final = 4
+_FAILURES: Final = (json_format.Error, Error, ValueError, TypeError, OverflowError)
+"""What the library raises for a value that it cannot convert."""
+
+
+class ProtobufCodec:
+    """A `Codec`."""
+
+    def __init__(self, descriptor: Descriptor) -> None:
+        self._descriptor, self.name = descriptor, descriptor.full_name
+
+    def read(self, data: bytes, *, is_readable: bool) -> Any:
+        try:
+            return _shown(_parsed(self._descriptor, data), is_readable)
+        except Error as error:
+            raise ValueError(f"the data does not match its Protobuf schema: {error}") from None
+
+    def write(self, value: Any, *, is_standard: bool = False) -> bytes:
+        return _serialized(self._descriptor, value)
+
+    def example(self) -> Any:
+        return _example(self._descriptor, ())
+
+
+def _is_repeated(field: Any) -> bool:
+    return bool(field.is_repeated if hasattr(field, "is_repeated") else field.label == field.LABEL_REPEATED)
+
+
+def _entry_of(field: Any) -> Any:
+    """The key and the value of a map; None for other fields."""
+    entry = field.message_type
+    return entry.fields_by_number if entry is not None and entry.GetOptions().map_entry else None
+
+
+def _inner_type(outer: Descriptor, url: str) -> Descriptor | None:
+    """That of an Any, if the schema has it."""
+    try:
+        inner: Descriptor = outer.file.pool.FindMessageTypeByName(url.rpartition("/")[2])
+    except (KeyError, ValueError, SystemError):  # the last: half of a surrogate pair
+        return None
+    return inner
+
+
+# -- reading
+
+
+def _parsed(descriptor: Descriptor, data: bytes) -> Message:
+    spend(len(data) // CHARACTERS_PER_ITEM)
+    if len(data) > _UNCOUNTED_BYTES:
+        _count(descriptor, UnknownFieldSet(Empty.FromString(data)))
+    return GetMessageClass(descriptor).FromString(data)
+
+
+def _count(descriptor: Descriptor, fields: Any) -> None:
+    """Before the library takes memory for each field of each message: an empty one has only two bytes."""
+    spend(1 + len(descriptor.fields) // 8)
+    enter()
+    for given in fields:
+        field = descriptor.fields_by_number.get(given.field_number)
+        if field is not None and field.message_type is not None and not isinstance(data := given.data, int):
+            _count(field.message_type, UnknownFieldSet(Empty.FromString(data)) if isinstance(data, bytes) else data)
+    leave()
+
+
+def _shown(message: Message, is_readable: bool) -> Any:
+    enter()
+    try:
+        if is_readable and message.DESCRIPTOR.full_name in _WELL_KNOWN:
+            return _shown_well_known(message)
+        return _shown_fields(message, is_readable)
+    finally:
+        leave()
+
+
+def _shown_fields(message: Any, is_readable: bool) -> dict[str, Any]:
+    descriptor, values = message.DESCRIPTOR, dict(message.ListFields())
+    if is_readable:
+        spend(len(descriptor.fields) // 8)
+        fields = [field for field in descriptor.fields if field in values or not field.has_presence]
+        values = {field: getattr(message, field.name) for field in sorted(fields, key=_NUMBER)} | values
+    shown: dict[str, Any] = {}
+    for field, value in values.items():
+        name = f"[{field.full_name}]" if field.is_extension else field.name
+        spend(len(name) // CHARACTERS_PER_ITEM)
+        if entry := _entry_of(field):
+            keys = {str(key).lower() if isinstance(key, bool) else str(key): key for key in sorted(value)}
+            shown[name] = {text: _shown_item(entry[2], value[key], is_readable) for text, key in keys.items()}
+        elif _is_repeated(field):
+            shown[name] = [_shown_item(field, item, is_readable) for item in value]
+        else:
+            shown[name] = _shown_item(field, value, is_readable)
+    return shown | _unknown(UnknownFieldSet(message))
+
+
+def _unknown(fields: Any) -> dict[str, Any]:
+    by_number: dict[str, list[Any]] = {}
+    for field in fields:
+        spend()
+        data = field.data
+        item = base64.b64encode(data).decode() if isinstance(data, bytes) else data
+        by_number.setdefault(str(field.field_number), []).append(
+            item if isinstance(item, int | str) else _unknown(data)
+        )
+    return {number: items if len(items) > 1 else items[0] for number, items in by_number.items()}
+
+
+def _shown_item(field: Any, item: Any, is_readable: bool) -> Any:
+    spend()
+    if field.message_type is not None:
+        return _shown(item, is_readable)
+    if field.enum_type is not None:
+        symbol = field.enum_type.values_by_number.get(item)
+        spend(len(symbol.name) // CHARACTERS_PER_ITEM if symbol else 0)
+        return symbol.name if symbol else item
+    if isinstance(item, bytes):
+        if field.type == field.TYPE_STRING:
+            raise ValueError(f"{field.full_name} is not UTF-8")
+        return base64.b64encode(item).decode()
+    return shown_real(item, is_single=field.type == field.TYPE_FLOAT) if isinstance(item, float) else item
+
+
+def _shown_well_known(message: Any) -> Any:
+    """As an ordinary message if the standard form would change it, or has none, such as for the year 10000."""
+    descriptor, plain = message.DESCRIPTOR, _shown_fields(message, False)
+    if len(UnknownFieldSet(message)):
+        return plain
+    if descriptor.full_name in _WRAPPERS:
+        return _shown_item(descriptor.fields[0], message.value, True)
+    try:
+        if descriptor.full_name != _ANY:
+            standard = json_format.MessageToDict(message)
+            is_same = _serialized(descriptor, standard) == message.SerializeToString(deterministic=True)
+            return standard if is_same else plain
+        if inner := _inner_type(descriptor, message.type_url):
+            fields = _shown(_parsed(inner, message.value), True)
+            return {"@type": message.type_url, **({"value": fields} if inner.full_name in _WELL_KNOWN else fields)}
+    except _FAILURES:
+        spend(0)  # unless the budget was the reason
+    return plain
+
+
+# -- writing
+
+
+def _serialized(descriptor: Descriptor, value: Any) -> bytes:
+    message = GetMessageClass(descriptor)()
+    _fill(message, value)
+    try:
+        return message.SerializeToString(deterministic=True)
+    except Error as error:
+        raise MismatchError(str(error)[:300]) from None
+
+
+def _fill(message: Any, value: Any) -> None:
+    descriptor = message.DESCRIPTOR
+    spend(1 + len(descriptor.fields) // 8)
+    enter()
+    try:
+        if descriptor.full_name in _WELL_KNOWN and not _is_plain(descriptor.full_name, value):
+            _fill_well_known(message, value)
+        elif isinstance(value, dict):
+            _fill_fields(message, value)
+        else:
+            raise expected(f"an object for {descriptor.full_name}", value)
+    finally:
+        leave()
+
+
+def _is_plain(name: str, value: Any) -> bool:
+    """Whether a well-known type is given as an ordinary message."""
+    if not isinstance(value, dict):
+        return False
+    if name == _VALUE:
+        return len(value) == 1 and value.keys() <= _KINDS
+    if name == _STRUCT:
+        fields = value.get("fields") if len(value) == 1 else None
+        return isinstance(fields, dict) and bool(fields) and all(_is_plain(_VALUE, item) for item in fields.values())
+    return name != _ANY or "@type" not in value
+
+
+def _fill_well_known(message: Any, value: Any) -> None:
+    descriptor = message.DESCRIPTOR
+    if descriptor.full_name in _WRAPPERS:
+        _set(message, descriptor.fields[0], value)
+    elif descriptor.full_name != _ANY:
+        doubles = _with_doubles(value)
+        try:
+            json_format.ParseDict(doubles, message)
+        except (*_FAILURES, AttributeError):
+            raise expected(
+                f"a {descriptor.name} such as {write_exact(_EXAMPLES[descriptor.full_name])}", value
+            ) from None
+    elif isinstance(value, dict) and (inner := _inner_type(descriptor, str(value["@type"]))):
+        fields = {name: item for name, item in value.items() if name != "@type"}
+        is_wrapped = inner.full_name in _WELL_KNOWN and fields.keys() == {"value"}
+        message.type_url, message.value = value["@type"], _serialized(inner, fields["value"] if is_wrapped else fields)
+    else:
+        raise expected("an object whose @type is a message of the schema", value)
+
+
+def _with_doubles(value: Any) -> Any:
+    """The numbers of a Struct."""
+    spend()
+    if not isinstance(value, dict | list):
+        is_number = isinstance(value, int | float) and not isinstance(value, bool)
+        return real_number(value, is_single=False) if is_number else value
+    enter()
+    try:
+        if isinstance(value, list):
+            return [_with_doubles(item) for item in value]
+        return {name: _with_doubles(item) for name, item in value.items()}
+    finally:
+        leave()
+
+
+def _fill_fields(message: Any, value: dict[str, Any]) -> None:
+    descriptor, given = message.DESCRIPTOR, dict[Any, str]()
+    for name, item in value.items():
+        field = _field(descriptor, name)
+        is_value = field.message_type is not None and field.message_type.full_name == _VALUE
+        is_null = field.enum_type is not None and field.enum_type.full_name == _NULL
+        if item is None and (_is_repeated(field) or not (is_value or is_null)):
+            continue
+        if (other := given.setdefault(field.containing_oneof or field, name)) != name:
+            raise MismatchError(f"{descriptor.full_name} can have only one of {other} and {name}")
+        try:
+            _set(message, field, item)
+        except MismatchError as error:
+            raise error.at(name) from None
+
+
+def _field(descriptor: Any, name: str) -> Any:
+    try:
+        if name.isascii() and name.startswith("[") and name.endswith("]"):
+            field = descriptor.file.pool.FindExtensionByName(name[1:-1])
+            if field.containing_type is descriptor:
+                return field
+        if name.isidentifier() and (field := descriptor.fields_by_name.get(name)):
+            return field
+        spend(len(descriptor.fields) // 8)
+        return next(field for field in descriptor.fields if field.json_name == name)
+    except (KeyError, StopIteration, ValueError):
+        raise MismatchError(f"{descriptor.full_name} has no field {name[:100]}") from None
+
+
+def _set(message: Any, field: Any, value: Any) -> None:
+    entry, is_repeated = _entry_of(field), _is_repeated(field)
+    if not is_repeated and field.message_type is None:
+        if field.is_extension:
+            message.Extensions[field] = _scalar(field, value)
+        else:
+            setattr(message, field.name, _scalar(field, value))
+        return
+    target = message.Extensions[field] if field.is_extension else getattr(message, field.name)
+    if not is_repeated:
+        target.SetInParent()
+        _fill(target, value)
+        return
+    if not isinstance(value, dict if entry else list):
+        raise expected("an object" if entry else "a list", value)
+    step: Any
+    for step, item in value.items() if isinstance(value, dict) else enumerate(value):
+        try:
+            if not entry and field.message_type is None:
+                target.append(_scalar(field, item))
+            elif not entry:
+                _fill(target.add(), item)
+            elif entry[2].message_type is None:
+                target[_map_key(entry[1], step)] = _scalar(entry[2], item)
+            else:
+                _fill(target[_map_key(entry[1], step)], item)
+        except MismatchError as error:
+            raise error.at(step) from None
+
+
+def _map_key(field: Any, text: str) -> Any:
+    return _scalar(field, {"true": True, "false": False}.get(text, text) if field.type == field.TYPE_BOOL else text)
+
+
+def _scalar(field: Any, value: Any) -> Any:
+    """Not through `json_format`, which rounds 9007199254740993.0, and skips what is not base64."""
+    spend()
+    kind, is_text = field.cpp_type, isinstance(value, str)
+    if field.enum_type is not None:
+        return _enum_number(field.enum_type, value)
+    if kind in _REALS or kind in _INTEGERS:
+        number = value
+        if is_text and len(value) < 400 and decimal_of(value) is not None:
+            number = Number(value)
+        if kind in _REALS:
+            return real_number(number, is_single=kind == field.CPPTYPE_FLOAT)
+        if (whole := number if type(number) is int else whole_number(number)) is not None and whole in _INTEGERS[kind]:
+            return whole
+    elif field.type == field.TYPE_BYTES:
+        if is_text and _BASE64.fullmatch(value) and len(value.rstrip("=")) % 4 != 1:
+            return base64.urlsafe_b64decode(f"{value}==")
+        raise expected("bytes in base64", value)
+    elif field.type == field.TYPE_BOOL and isinstance(value, bool):
+        return value
+    elif field.type == field.TYPE_STRING and is_text and (value.isascii() or not _SURROGATE.search(value)):
+        return str(value)
+    raise expected(FieldDescriptorProto.Type.Name(field.type).removeprefix("TYPE_").lower(), value)
+
+
+def _enum_number(enum: Any, value: Any) -> int:
+    if value is None and enum.full_name == _NULL:
+        return 0
+    if isinstance(value, str) and value.isascii() and value in enum.values_by_name:
+        return int(enum.values_by_name[value].number)
+    number = whole_number(value)
+    is_int32 = number is not None and number in _INTEGERS[FieldDescriptor.CPPTYPE_INT32]
+    if number is not None and is_int32 and (not enum.is_closed or number in enum.values_by_number):
+        return number
+    raise expected(f"one of {', '.join(symbol.name for symbol in list(enum.values)[:50])}", value)
+
+
+# -- examples
+
+
+def _example(descriptor: Any, outer: tuple[Descriptor, ...]) -> Any:
+    """`outer`: the messages around it. Optional parts are left out where these would repeat."""
+    if descriptor.full_name in _WRAPPERS:
+        return _example_item(descriptor.fields[0], outer)
+    if descriptor.full_name in _EXAMPLES:
+        return _EXAMPLES[descriptor.full_name]
+    example, one_ofs, outer = {}, set(), (*outer, descriptor)
+    for field in sorted(descriptor.fields, key=_NUMBER):
+        spend()
+        entry = _entry_of(field)
+        inner = (entry[2] if entry else field).message_type
+        is_required = field.is_required if hasattr(field, "is_required") else field.label == field.LABEL_REQUIRED
+        is_deep = inner is not None and (inner in outer or len(outer) >= _EXAMPLE_LEVELS)
+        if (is_deep and not is_required) or field.containing_oneof in one_ofs:
+            continue
+        one_ofs |= {field.containing_oneof} - {None}
+        item = _example_item(entry[2] if entry else field, outer)
+        if entry:
+            item = {str(_example_item(entry[1], outer)).lower(): item}
+        example[field.name] = [item] if _is_repeated(field) and not entry else item
+    return example
+
+
+def _example_item(field: Any, outer: tuple[Descriptor, ...]) -> Any:
+    if field.message_type is not None:
+        return _example(field.message_type, outer)
+    if field.enum_type is not None:
+        return field.enum_type.values[0].name
+    if field.cpp_type in _REALS:
+        return 0.0
+    return {field.TYPE_STRING: "text", field.TYPE_BYTES: "", field.TYPE_BOOL: False}.get(field.type, 0)
