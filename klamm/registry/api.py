@@ -20,7 +20,7 @@ from klamm.registry.errors import (
     STORE_TIMED_OUT,
     RegistryError,
 )
-from klamm.registry.operations import OPERATIONS, READING_ALL, READING_BODIES, Operations, RawText, Result
+from klamm.registry.operations import OPERATIONS, PARSING, READING_ALL, READING_BODIES, Operations, RawText, Result
 from klamm.runtime.reply import Reply
 from klamm.schemas.json_text import compact_json
 
@@ -48,9 +48,9 @@ class Store(Protocol):
     ) -> Any | Reply[Any]:
         """Run `command(operations, current time)`. The response waits until its records are committed.
 
-        What can take long: `body_bytes` is the size of the request, `parses` whether the command may parse stored
-        schemas, and `reads_all` whether it goes over all of them. Raises KafkaError if this node cannot execute the
-        command, and the errors of the command.
+        `body_bytes` is the size of the request. What can take long: `parses` is whether the command may parse schemas,
+        and `reads_all` whether it goes over all of them. Raises KafkaError if this node cannot execute the command, and
+        the errors of the command.
         """
         ...
 
@@ -83,11 +83,11 @@ class RegistryApi:
             return error_response(400, str(error), V1)
         if found is None:
             return error_response(404, f"{request.path} is not a path of the Schema Registry's API", None)
-        if request.method == "OPTIONS":
-            allowed = {*found.methods, "OPTIONS", *(["HEAD"] if "GET" in found.methods else [])}
-            return Response(200, b"", V1, [("Allow", ",".join(sorted(allowed)))])
         if found.handler is None:
-            return error_response(405, f"{request.path} supports only {', '.join(found.methods)}", None)
+            allowed = {*found.methods, "OPTIONS", *(["HEAD"] if "GET" in found.methods else [])}
+            refusal = error_response(405, f"{request.path} supports only {', '.join(found.methods)}", None)
+            response = Response(200, b"", V1) if request.method == "OPTIONS" else refusal
+            return response._replace(headers=[("Allow", ",".join(sorted(allowed)))])
         content_type = _accepted_type(request.headers.get("accept", "*/*"))
         if content_type is None:
             return error_response(406, f"responses are only available as {', '.join(_TYPES)}", None)
@@ -102,7 +102,7 @@ class RegistryApi:
             return operation(operations, Call(names, parameters, request.body, context, now_ms))
 
         body_bytes, reads_all = len(request.body), operation in READING_ALL
-        parses = body_bytes > 0 or bool(parameters.get("format"))
+        parses = operation in PARSING or bool(parameters.get("format"))
         try:
             result = self._store.execute(command, body_bytes=body_bytes, parses=parses, reads_all=reads_all)
         except _EXPECTED as error:

@@ -317,6 +317,9 @@ OPERATIONS: Final[tuple[tuple[str, str, Callable[[Operations, Call], Result]], .
     ("GET", "/v1/metadata/deployment", Operations.deployment),
 )
 
+PARSING: Final = frozenset(
+    {Operations.register, Operations.look_up, Operations.tag, Operations.test_all, Operations.test_version}
+)
 READING_ALL: Final = frozenset({Operations.schemas, Operations.subjects})
 READING_BODIES: Final = frozenset(
     {Operations.nothing, Operations.look_up, Operations.test_all, Operations.test_version}

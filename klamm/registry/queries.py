@@ -59,7 +59,7 @@ def schema_version(state: RegistryState, subject: str, version: int, *, deleted:
     others = sorted(state.contexts) if context == DEFAULT_CONTEXT else []
     for candidate in (subject, *(join_subject(other, name) for other in others)):
         if version == LATEST:
-            found = state.latest(candidate, deleted=deleted)
+            found = state.latest(candidate)  # never a soft-deleted one, as in Confluent's registry
         else:
             found = state.version(candidate, version, deleted=deleted)
         if found is not None:

@@ -8,12 +8,15 @@ from __future__ import annotations
 import json
 from typing import Any, Final, NamedTuple
 
+from klamm.kproto.records import Record
 from klamm.registry.stored_schema import Json, Reference, SchemaContent, StoredSchema
 from klamm.registry.subjects import normal_subject
 from klamm.schemas.json_text import compact_json
 
 TOPIC: Final = "_schemas"
 _TENANT: Final = "default"
+_CURRENT_TEXT: Final = ("klamm.text", b"2")
+"""A header of schemas that are not `is_former`. Confluent's registry ignores headers, and compaction keeps them."""
 
 
 class RegistryRecord(NamedTuple):
@@ -22,21 +25,21 @@ class RegistryRecord(NamedTuple):
     key: Json
     value: Json | None
     timestamp_ms: int
+    has_current_text: bool = False
 
-    def encode_key(self) -> bytes:
-        return _encode(self.key)
+    def encode(self, offset: int) -> Record:
+        value = None if self.value is None else _encode(self.value)
+        headers = (_CURRENT_TEXT,) if self.has_current_text else ()
+        return Record(offset, self.timestamp_ms, _encode(self.key), value, headers)
 
-    def encode_value(self) -> bytes | None:
-        return None if self.value is None else _encode(self.value)
 
-
-def decode_record(key: bytes | None, value: bytes | None, timestamp_ms: int) -> RegistryRecord:
+def decode_record(record: Record) -> RegistryRecord:
     """Raises ValueError."""
-    decoded_key = json.loads(key or b"")
-    decoded_value = None if value is None else json.loads(value)
+    decoded_key = json.loads(record.key or b"")
+    decoded_value = None if record.value is None else json.loads(record.value)
     if not isinstance(decoded_key, dict) or not isinstance(decoded_value, dict | None):
         raise ValueError("key and value must be JSON objects")
-    return RegistryRecord(decoded_key, decoded_value, timestamp_ms)
+    return RegistryRecord(decoded_key, decoded_value, record.timestamp, _CURRENT_TEXT in record.headers)
 
 
 def _encode(tree: Json) -> bytes:
@@ -49,7 +52,7 @@ def _encode(tree: Json) -> bytes:
 def schema_record(schema: StoredSchema) -> RegistryRecord:
     value = {"subject": schema.subject, "version": schema.version, "id": schema.id, **schema.content.to_json()}
     value["deleted"] = schema.is_deleted
-    return RegistryRecord(_schema_key(schema.subject, schema.version), value, schema.timestamp_ms)
+    return RegistryRecord(_schema_key(schema.subject, schema.version), value, schema.timestamp_ms, not schema.is_former)
 
 
 def schema_tombstone(subject: str, version: int, now_ms: int) -> RegistryRecord:
@@ -103,7 +106,7 @@ def association_record(association: Json, now_ms: int, *, exists: bool = True) -
 # Records that were read
 
 
-def stored_schema(value: Json, timestamp_ms: int) -> StoredSchema:
+def stored_schema(value: Json, timestamp_ms: int, *, is_former: bool) -> StoredSchema:
     """The schema of a value, which may be from an older release. Raises KeyError, TypeError, ValueError."""
     references = tuple(
         Reference(str(row["name"]), str(row["subject"]), int(row["version"])) for row in value.get("references") or ()
@@ -116,7 +119,9 @@ def stored_schema(value: Json, timestamp_ms: int) -> StoredSchema:
         value.get("ruleSet"),
     )
     subject, version = normal_subject(str(value["subject"])), int(value["version"])
-    return StoredSchema(subject, version, int(value["id"]), content, bool(value.get("deleted")), timestamp_ms)
+    return StoredSchema(
+        subject, version, int(value["id"]), content, bool(value.get("deleted")), timestamp_ms, is_former
+    )
 
 
 def checked_metadata(value: Json, name: str) -> Json | None:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
+from itertools import product
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from klamm.log.machine import Decision
@@ -34,6 +35,7 @@ class _Canonical(NamedTuple):
 
     content: SchemaContent
     parsed: ParsedSchema
+    is_former: bool = False
 
 
 class Registration:
@@ -72,7 +74,8 @@ class Registration:
         stored = StoredSchema(
             subject, self._next_version(subject, draft), self._next_id(subject, draft, schema), schema.content
         )
-        return Decision(_response(stored), self._records(replace(stored, timestamp_ms=now_ms), is_import))
+        stored = replace(stored, timestamp_ms=now_ms, is_former=schema.is_former)
+        return Decision(_response(stored), self._records(stored, is_import))
 
     def _without_text(self, subject: str, draft: Draft) -> Draft:
         """A request without a schema changes only what it has: the rest is from the latest version."""
@@ -121,8 +124,8 @@ class Registration:
     ) -> tuple[StoredSchema, Json]:
         """The version of a subject that has a schema, and the response. Raises RegistryError if there is none."""
         if content.text.strip():
-            schema = self._canonical(subject, content, is_normal, is_new=False)
             for candidate in self._in_contexts(subject):
+                schema = self._canonical(subject, content, is_normal, is_new=False, stored_in=candidate)
                 known = self._find(candidate, schema, deleted=deleted)
                 if known is not None:
                     is_same = known.content.text == schema.content.text
@@ -136,7 +139,8 @@ class Registration:
         context, name = split_subject(subject)
         if context != DEFAULT_CONTEXT:
             return [subject]
-        return [subject, *(join_subject(other, name) for other in sorted(self._state.contexts))]
+        others = (join_subject(other, name) for other in sorted(self._state.contexts))
+        return [subject, *(other for other in others if other in self._state.subjects)]
 
     def test(self, subject: str, draft: Draft, earlier: list[StoredSchema], *, is_normal: bool) -> list[str]:
         """Why a schema could not follow `earlier` versions; empty if it could. Raises RegistryError."""
@@ -147,10 +151,13 @@ class Registration:
 
     # --- the schema of a request
 
-    def _canonical(self, subject: str, content: SchemaContent, is_normal: bool, *, is_new: bool) -> _Canonical:
+    def _canonical(
+        self, subject: str, content: SchemaContent, is_normal: bool, *, is_new: bool, stored_in: str = ""
+    ) -> _Canonical:
         """Parse a request's schema, and bring it into the form in which it is stored. Raises RegistryError.
 
-        `is_new`: with the stricter checks for schemas that may be registered.
+        `is_new`: with the stricter checks for schemas that may be registered. `stored_in`: the subject that may have
+        it already, if that is another one.
         """
         check_kind(content.kind)
         config = config_for(self._state, subject)
@@ -159,15 +166,59 @@ class Registration:
             references=tuple(self._resolved(reference, subject) for reference in content.references),
             metadata=_merged(config.get("defaultMetadata"), content.metadata, config.get("overrideMetadata")),
         )
+        is_normal = is_normal or bool(config.get("normalize"))
         try:
+            if self._state.has_former_texts:
+                former = self._former(subject, stored_in or subject, content, is_normal)
+                if former is not None:
+                    return _Canonical(former, self._parser.parse(former, stored_in or subject), is_former=True)
             is_strict = is_new and mode_for(self._state, subject) != IMPORT
-            parsed = self._parser.parse(content, subject, is_new=is_strict)
-            if is_normal or config.get("normalize"):
-                stored = replace(content, text=parsed.normal_text)
-                return _Canonical(stored, self._parser.parse(stored, subject))
+            if content.kind == "AVRO" and config.get("validateNewSchemas") is False:
+                is_strict = False
+            return self._current(subject, content, is_normal, is_strict)
         except InvalidSchemaError as error:
             raise described(content, subject, error) from None
+
+    def _current(self, subject: str, content: SchemaContent, is_normal: bool, is_strict: bool) -> _Canonical:
+        parsed = self._parser.parse(content, subject, is_new=is_strict)
+        if is_normal:
+            stored = replace(content, text=parsed.normal_text)
+            return _Canonical(stored, self._parser.parse(stored, subject))
         return _Canonical(replace(content, text=parsed.text), parsed)
+
+    def _former(self, subject: str, stored_in: str, content: SchemaContent, is_normal: bool) -> SchemaContent | None:
+        """The schema as an earlier release has stored it, if it has. It keeps its id, also if it is not valid now."""
+        parsed, latest = self._parser.parse(content, subject), self._state.latest(stored_in)
+        variants = [content]
+        if content.metadata is None and latest is not None and latest.content.metadata is not None:
+            variants.append(self._with_metadata(subject, _Canonical(content, parsed), latest.content.metadata).content)
+
+        def stored_as(texts: Iterable[str], *, is_anywhere: bool = False) -> SchemaContent | None:
+            for text, variant in product(texts, variants):
+                if self._has_former(stored_in, replace(variant, text=text), is_anywhere):
+                    return replace(content, text=text)
+            return None
+
+        text = parsed.former_text(is_normal=is_normal)
+        if (found := stored_as([text])) is not None:
+            return found
+        known = self._find(stored_in, self._current(subject, content, is_normal, False))
+        if known is not None:
+            is_same = known.is_former and known.content.references == content.references
+            return known.content if is_same else None
+        in_other_form = stored_as([content.text, parsed.former_text(is_normal=not is_normal)])
+        return in_other_form or stored_as([text] if is_normal else [text, content.text], is_anywhere=True)
+
+    def _has_former(self, subject: str, content: SchemaContent, is_anywhere: bool) -> bool:
+        """`is_anywhere`: in any subject of the context, also soft-deleted."""
+        state, context = self._state, context_of(subject)
+        schema_id = state.id_of(context, content)
+        if schema_id is None:
+            return False
+        if is_anywhere:
+            return any(stored.is_former for stored in state.with_id(context, schema_id))
+        stored = state.with_id_in(subject, schema_id)
+        return stored is not None and stored.is_former and not stored.is_deleted
 
     def _resolved(self, reference: Reference, parent: str) -> Reference:
         """Replace version -1 with the latest one."""

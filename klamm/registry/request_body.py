@@ -12,7 +12,7 @@ from klamm.schemas.json_text import read_json
 _RULE_KINDS: Final = ("CONDITION", "TRANSFORM")
 _RULE_MODES: Final = ("DOWNGRADE", "READ", "UPGRADE", "UPDOWN", "WRITE", "WRITEREAD")
 _CONFIG_TEXTS: Final = ("alias", "compatibilityPolicy", "compatibilityGroup")
-_CONFIG_FLAGS: Final = ("normalize", "validateFields")
+_CONFIG_FLAGS: Final = ("normalize", "validateFields", "validateNewSchemas")
 _CONFIG_METADATA: Final = ("defaultMetadata", "overrideMetadata")
 
 

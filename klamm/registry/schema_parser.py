@@ -3,20 +3,28 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial, reduce
+from operator import or_
 from typing import TYPE_CHECKING, Final
 
 from klamm.registry.errors import RegistryError, invalid_schema
-from klamm.registry.stored_schema import KINDS, Reference, SchemaContent, subject_of
-from klamm.registry.subjects import context_of
+from klamm.registry.stored_schema import KINDS, SchemaContent, StoredSchema, subject_of
+from klamm.registry.subjects import context_of, split_subject
 from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema, Referenced
 
 if TYPE_CHECKING:
     from klamm.registry.state import RegistryState
 
-_CACHED_MAX: Final = 500
+_CACHED_MAX: Final = 2000
 _CACHED_LENGTH_MAX: Final = 4_000_000
 """Of all texts together. A parsed schema takes about ten times the memory of its text."""
+REFERENCED_MAX: Final = 1000
+"""The schemas that one refers to, directly or not."""
+_REFERENCED_LENGTH_MAX: Final = 10_000_000
+
+_Target = tuple[str, str, int]
+"""The name of a reference, its subject with the context, and its version."""
 
 
 class SchemaParser:
@@ -35,14 +43,17 @@ class SchemaParser:
             self._removals = self._state.removals
             self._parsed.clear()
             self._length = 0
+        return self._cached(content, subject, is_new, lambda: self._referenced(content, subject))
+
+    def _cached(
+        self, content: SchemaContent, subject: str, is_new: bool, referenced: Callable[[], Iterable[Referenced]]
+    ) -> ParsedSchema:
         key = (content.kind, content.guid, context_of(subject), is_new)
         known = self._parsed.get(key)
         if known is not None:
             self._parsed.move_to_end(key)
             return known[0]
-        referenced: dict[tuple[str, str, int], Referenced] = {}
-        self._resolve(content.references, subject, referenced)
-        parsed = _parse(content, list(referenced.values()), is_new)
+        parsed = _parse(content, list(referenced()), is_new)
         self._parsed[key] = parsed, len(content.text)
         self._length += len(content.text)
         while len(self._parsed) > _CACHED_MAX or self._length > _CACHED_LENGTH_MAX:
@@ -50,22 +61,52 @@ class SchemaParser:
             self._length -= length
         return parsed
 
-    def _resolve(
-        self, references: Sequence[Reference], parent: str, found: dict[tuple[str, str, int], Referenced]
-    ) -> None:
-        """Add the referenced schemas to `found`, those that they refer to first."""
-        for reference in references:
-            subject = subject_of(reference, parent)
-            key = (reference.name, subject, reference.version)
-            if key in found:
-                continue
-            stored = self._state.version(subject, reference.version, deleted=True)
-            if stored is None:
-                raise InvalidSchemaError(
-                    f'No schema reference found for subject "{reference.subject}" and version {reference.version}'
-                )
-            self._resolve(stored.content.references, subject, found)
-            found[key] = Referenced(reference.name, self.parse(stored.content, subject))
+    def _referenced(self, content: SchemaContent, subject: str) -> Iterable[Referenced]:
+        """All schemas that one refers to, each after those that it refers to itself. Each is parsed at most once."""
+        stored = self._in_order(content, subject)
+        places = {target: place for place, target in enumerate(stored)}
+        parsed: list[Referenced] = []
+        reached: list[int] = []
+        """For each of them, a bit for its own place and for those of all that it refers to."""
+
+        def chosen(mask: int) -> list[Referenced]:
+            return [item for place, item in enumerate(parsed) if mask >> place & 1]
+
+        for target, item in stored.items():
+            mask = reduce(or_, (reached[places[inner]] for inner in _targets(item.content, item.subject)), 0)
+            parsed.append(Referenced(target[0], self._cached(item.content, item.subject, False, partial(chosen, mask))))
+            reached.append(mask | 1 << len(reached))
+        return parsed
+
+    def _in_order(self, content: SchemaContent, subject: str) -> dict[_Target, StoredSchema]:
+        found: dict[_Target, StoredSchema] = {}
+        begun: dict[_Target, StoredSchema] = {}
+        waiting, length = [_targets(content, subject)], 0
+        while waiting:
+            target = next(waiting[-1], None)
+            if target is None:
+                waiting.pop()
+                found.update([begun.popitem()] if begun else [])
+            elif target not in found:
+                stored = self._state.version(target[1], target[2], deleted=True)
+                if stored is None:
+                    name = split_subject(target[1])[1] if context_of(target[1]) == context_of(subject) else target[1]
+                    raise InvalidSchemaError(f'No schema reference found for subject "{name}" and version {target[2]}')
+                if target in begun:
+                    raise InvalidSchemaError(f"version {stored.version} of {stored.subject} refers to itself")
+                begun[target] = stored
+                length += len(stored.content.text)
+                if len(found) + len(begun) > REFERENCED_MAX or length > _REFERENCED_LENGTH_MAX:
+                    raise InvalidSchemaError(
+                        f"a schema can refer to up to {REFERENCED_MAX:,} others, directly or not, "
+                        f"with {_REFERENCED_LENGTH_MAX:,} characters together"
+                    )
+                waiting.append(_targets(stored.content, stored.subject))
+        return found
+
+
+def _targets(content: SchemaContent, parent: str) -> Iterator[_Target]:
+    return ((reference.name, subject_of(reference, parent), reference.version) for reference in content.references)
 
 
 def _parse(content: SchemaContent, referenced: Sequence[Referenced], is_new: bool) -> ParsedSchema:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.log.machine import Driver
+from klamm.registry.errors import SCHEMA_TOO_LARGE, RegistryError
 from klamm.registry.operations import Operations, Result
 from klamm.registry.records import RegistryRecord
 from klamm.registry.schemas_log import SchemasLog, load
@@ -31,7 +32,9 @@ WAIT_MS: Final = 10_000.0
 """How long a request waits while the topic is created or loaded."""
 COMMIT_MS: Final = 10_000.0
 LONG_BYTES: Final = 16384
-"""Parsing and comparing schemas of this size takes about 10 ms."""
+_BODY_FACTOR: Final = 3
+"""How much larger than its record a request can be: it has comments, indentation and escapes."""
+_RECORD_BYTES: Final = 1 << 20
 MANY_SUBJECTS: Final = 500
 _RETRY_MS: Final = 1000.0
 
@@ -39,6 +42,7 @@ _RETRY_MS: Final = 1000.0
 class _Waiting(NamedTuple):
     command: Command
     is_long: bool
+    body_bytes: int
     reply: Reply[Any]
 
 
@@ -103,16 +107,13 @@ class SchemaStore:
     ) -> Any | Reply[Any]:
         """See `Store`."""
         led = self._led
-        is_long = body_bytes > LONG_BYTES
-        if led is not None and not is_long:
-            # A small schema may have to be compared with a large one, or with many.
-            is_long = (parses and led.state.longest_subject > LONG_BYTES) or (
-                reads_all and len(led.state.subjects) > MANY_SUBJECTS
-            )
+        # Whatever its size, a schema can refer to large ones, need many comparisons, or import a library.
+        is_long = parses or body_bytes > LONG_BYTES
+        is_long |= reads_all and led is not None and len(led.state.subjects) > MANY_SUBJECTS
         if not (is_long or self._waiting or self._is_deciding or led is None or led.driver is None):
             operations, now_ms = led.operations, self._runtime.kafka_clock.time_ms()
             return led.driver.execute(lambda: command(operations, now_ms))
-        waiting = _Waiting(command, is_long, Reply())
+        waiting = _Waiting(command, is_long, body_bytes, Reply())
         self._waiting.append(waiting)
         if not self.is_active:
             self._clock.call_later(WAIT_MS, lambda: self._expire(waiting))
@@ -128,11 +129,16 @@ class SchemaStore:
         """Execute the waiting commands, up to a long one."""
         while self._waiting and not self._is_deciding and self._led is not None and self._led.driver is not None:
             waiting, led = self._waiting.popleft(), self._led
-            if waiting.is_long:
+            bytes_max = _BODY_FACTOR * max(led.partition.batch_bytes_max, _RECORD_BYTES)
+            if waiting.body_bytes > bytes_max:
+                hint = f"a request can have up to {bytes_max} bytes: raise max.message.bytes of the topic _schemas"
+                waiting.reply.resolve(RegistryError(SCHEMA_TOO_LARGE, f"The schema is too large; {hint}"))
+            elif waiting.is_long:
                 self._decide(waiting, led)
                 return
-            operations, now_ms = led.operations, self._runtime.kafka_clock.time_ms()
-            self._finish(waiting, led, lambda: waiting.command(operations, now_ms))  # noqa: B023  # called at once
+            else:
+                now_ms = self._runtime.kafka_clock.time_ms()
+                self._finish(waiting, led, partial(waiting.command, led.operations, now_ms))
 
     def _decide(self, waiting: _Waiting, led: _Led) -> None:
         """Let the thread decide, then append the records here."""

@@ -29,10 +29,7 @@ class SchemasLog:
         self._partition = partition
 
     def append(self, records: Sequence[RegistryRecord]) -> int:
-        rows = [
-            Record(i, record.timestamp_ms, record.encode_key(), record.encode_value())
-            for i, record in enumerate(records)
-        ]
+        rows = [record.encode(offset) for offset, record in enumerate(records)]
         try:
             return self._partition.append(build_batch(rows))[1] + 1
         except KafkaError as error:
@@ -67,7 +64,7 @@ def load(state: RegistryState, partition: CoordinatorPartition) -> Iterator[int]
 
 def _apply(state: RegistryState, record: Record) -> None:
     try:
-        decoded = decode_record(record.key, record.value, record.timestamp)
+        decoded = decode_record(record)
     except (ValueError, RecursionError) as error:
         log.warning("skipped the record at offset %d of _schemas: %s", record.offset, error)
         return

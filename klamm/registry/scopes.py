@@ -35,6 +35,7 @@ _CONFIG_FIELDS: Final = (
     "alias",
     "normalize",
     "validateFields",
+    "validateNewSchemas",
     "compatibilityLevel",
     "compatibilityPolicy",
     "compatibilityGroup",

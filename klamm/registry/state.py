@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import TypeVar
 
 from klamm.metadata.controller.hash_order import in_hash_order
@@ -46,12 +47,10 @@ class RegistryState:
         """All contexts but the default one."""
         self.associations: dict[str, tuple[Json, int, int]] = {}
         """Key -> the association, and the times of its first and last record."""
-        self.longest_subject = 0
-        """The size of all versions of a subject together, where it was largest."""
+        self.has_former_texts = False
+        """Whether any schema has been `is_former`."""
         self.removals = 0
         """Counts the versions that were removed or replaced: what a schema refers to may have changed."""
-        self._lengths: dict[str, int] = {}
-        """Subject -> the size of all its versions."""
         self._ids: dict[str, _Ids] = {}
         self._referencing: dict[_Version, dict[_Version, None]] = {}
         """Version -> the versions that refer to it."""
@@ -119,11 +118,11 @@ class RegistryState:
 
     def apply(self, record: RegistryRecord) -> None:
         """Apply a record. Unknown and damaged ones are skipped, as other programs can write to the topic."""
-        key, value, timestamp_ms = record
+        key, value, timestamp_ms, _ = record
         try:
             match key.get("keytype"):
                 case "SCHEMA":
-                    self._apply_schema(normal_subject(str(key["subject"])), int(key["version"]), value, timestamp_ms)
+                    self._apply_schema(normal_subject(str(key["subject"])), int(key["version"]), record)
                 case "DELETE_SUBJECT" if value is not None:
                     self._soft_delete(normal_subject(str(value["subject"])), int(value["version"]))
                 case "CLEAR_SUBJECT" if value is not None:
@@ -142,11 +141,12 @@ class RegistryState:
         except (AttributeError, KeyError, TypeError, ValueError) as error:
             log.warning("skipped an invalid record with key %.200s in _schemas: %r", key, error)
 
-    def _apply_schema(self, subject: str, version: int, value: Json | None, timestamp_ms: int) -> None:
-        if value is None:
+    def _apply_schema(self, subject: str, version: int, record: RegistryRecord) -> None:
+        if record.value is None:
             self._remove(subject, version)
             return
-        schema = stored_schema({**value, "subject": subject, "version": version}, timestamp_ms)
+        value = {**record.value, "subject": subject, "version": version}
+        schema = stored_schema(value, record.timestamp_ms, is_former=not record.has_current_text)
         guid = schema.content.guid  # fails for invalid metadata, so before any change
         context = context_of(subject)
         if context != DEFAULT_CONTEXT:
@@ -163,8 +163,7 @@ class RegistryState:
         self._remove(subject, version)
         self.subjects.setdefault(subject, {})[version] = schema
         ids.highest = max(ids.highest, schema.id)
-        self._lengths[subject] = self._lengths.get(subject, 0) + len(schema.content.text)
-        self.longest_subject = max(self.longest_subject, self._lengths[subject])
+        self.has_former_texts |= schema.is_former
         ids.by_schema[schema.content.kind, guid] = schema.id
         ids.versions.setdefault(schema.id, {})[subject] = version
         for reference in schema.content.references:
@@ -173,8 +172,7 @@ class RegistryState:
     def _soft_delete(self, subject: str, last: int) -> None:
         for version, schema in self.subjects.get(subject, {}).items():
             if version <= last and not schema.is_deleted:
-                deleted = StoredSchema(subject, version, schema.id, schema.content, True, schema.timestamp_ms)
-                self.subjects[subject][version] = deleted
+                self.subjects[subject][version] = replace(schema, is_deleted=True)
 
     def _remove(self, subject: str, version: int) -> None:
         versions = self.subjects.get(subject, {})
@@ -182,11 +180,10 @@ class RegistryState:
         if schema is None:
             return
         self.removals += 1
-        self._lengths[subject] -= len(schema.content.text)
         for reference in schema.content.references:
             self._referencing.get(_target(reference, subject), {}).pop((subject, version), None)
         if not versions:
-            del self.subjects[subject], self._lengths[subject]
+            del self.subjects[subject]
         ids = self._ids[context_of(subject)]
         with_id = ids.versions[schema.id]
         if with_id.get(subject) == version:

@@ -83,6 +83,8 @@ class StoredSchema:
     """Soft-deleted: consumers can still read it by its id."""
     timestamp_ms: int = 0
     """When the record was written."""
+    is_former: bool = False
+    """Written by an earlier release or another program, so its text can be a `ParsedSchema.former_text`."""
 
     def to_json(self) -> Json:
         """The whole schema, as most responses have it."""

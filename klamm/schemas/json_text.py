@@ -7,24 +7,49 @@ from __future__ import annotations
 
 import json
 import re
+from decimal import Decimal
 from math import isinf, isnan
 from typing import Any, Final, NoReturn
 
+_LONG: Final = 200_000
 _CONTROL: Final = re.compile(r"\\u00[01][0-9a-f]")
-_COMMENT: Final = re.compile(r'("(?:[^"\\]|\\.)*")|/\*.*?\*/|//[^\n]*|("|/\*)', re.DOTALL)
+_COMMENT: Final = re.compile(r'("(?:[^"\\]++|\\.)*+")|/\*.*?\*/|//[^\n]*|("|/\*)', re.DOTALL)
 """The last group: a string or a comment without an end."""
 
 
-def read_json(text: str | bytes, *, allows_comments: bool = False) -> Any:
+class ExactFloat(float):
+    """A number that is written again with its own digits, as Java's `BigDecimal` does."""
+
+    __slots__ = ("text",)
+
+    def __init__(self, text: str) -> None:
+        try:
+            number = Decimal(text)
+        except ArithmeticError:
+            raise ValueError(f"the exponent of {text[:40]} is too large") from None
+        self.text = str(number if number else number.copy_abs())
+
+
+def read_json(text: str | bytes, *, allows_comments: bool = False, is_exact: bool = False) -> Any:
     """Parse a text. Raises ValueError, also for NaN and Infinity, and for nesting that is too deep."""
+    # The parser keeps all other threads waiting, except while it calls a function of Python.
+    hooks: dict[str, Any] = {"object_hook": _same, "parse_int": _integer} if len(text) > _LONG else {}
     try:
-        return json.loads(text, parse_constant=_refuse)
+        return json.loads(text, parse_constant=_refuse, parse_float=ExactFloat if is_exact else None, **hooks)
     except RecursionError:
         raise ValueError("the JSON is nested too deeply") from None
     except ValueError:
         if not allows_comments or not isinstance(text, str) or "/" not in text:
             raise
     return read_json(_COMMENT.sub(_without_comment, text))
+
+
+def _same(value: Any) -> Any:
+    return value
+
+
+def _integer(text: str) -> int:
+    return int(text)
 
 
 def _without_comment(match: re.Match[str]) -> str:
@@ -58,7 +83,7 @@ def write_json(value: Any, *, is_sorted: bool = False) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, float):
-        return double_text(value)
+        return value.text if isinstance(value, ExactFloat) else double_text(value)
     if isinstance(value, dict):
         items = sorted(value.items()) if is_sorted else value.items()
         return "{" + ",".join(f"{json_string(k)}:{write_json(v, is_sorted=is_sorted)}" for k, v in items) + "}"

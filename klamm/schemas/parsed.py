@@ -6,10 +6,29 @@ import re
 from typing import Final, NamedTuple, Protocol
 
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/_\s-]+={0,2}")
+NAME_LENGTH_MAX: Final = 1000
+"""Of a full name. Each type in a namespace repeats it."""
+CHANGES_MAX: Final = 1000
+"""A type that is used in many places has its changes in each, and their number can double with each level."""
+STEPS_MAX: Final = 3_000_000
+"""Of one comparison, or of the checks of one schema. A schema of 1 MiB takes a tenth of them."""
 
 
 class InvalidSchemaError(ValueError):
     """The text is not a valid schema, or one of its references is missing."""
+
+
+class Work:
+    """Counts work that can grow faster than the schemas do."""
+
+    def __init__(self) -> None:
+        self._left = STEPS_MAX
+
+    def take(self, count: int = 1) -> None:
+        """Raises InvalidSchemaError."""
+        self._left -= count
+        if self._left < 0:
+            raise InvalidSchemaError(f"too many alternatives have to be tried: the limit is {STEPS_MAX:,} steps")
 
 
 class ParsedSchema(Protocol):
@@ -28,6 +47,10 @@ class ParsedSchema(Protocol):
     @property
     def comparable_text(self) -> str:
         """Equal for schemas that differ only in what a lookup ignores."""
+        ...
+
+    def former_text(self, *, is_normal: bool) -> str:
+        """The text that klamm 0.1 stored, which is not always Confluent's. Stored schemas are found by it."""
         ...
 
     def formatted(self, form: str) -> str:

@@ -148,6 +148,7 @@ def test_a_large_schema_is_parsed_on_a_thread_and_keeps_the_order() -> None:
     assert not small.is_resolved
     thread.run_one()
     assert json.loads(invalid.result().body)["error_code"] == 42201
+    thread.run_one()
     assert json.loads(small.result().body)["id"] == 2
 
 

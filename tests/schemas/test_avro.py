@@ -21,9 +21,9 @@ def test_compatibility_of_recorded_pairs() -> None:
     for row in rows("pairs-avro"):
         if "Invalid default" in str(row["BACKWARD"]):
             with pytest.raises(AvroError, match="Invalid default"):
-                parse_avro(row["new"], checks_defaults=True)
+                parse_avro(row["new"], is_new=True)
             continue
-        old, new = parse_avro(row["old"]), parse_avro(row["new"], checks_defaults=True)
+        old, new = parse_avro(row["old"]), parse_avro(row["new"], is_new=True)
         backward = [message(difference, "new", "old") for difference in differences(new, old)]
         forward = [message(difference, "old", "new") for difference in differences(old, new)]
         for level, found in (("BACKWARD", backward), ("FORWARD", forward), ("FULL", forward + backward)):
@@ -63,7 +63,7 @@ def test_normalized_text() -> None:
     schema = parse_avro(
         '{"type":"record","name":"R","z":{"b":1,"a":2},"a":0,"fields":[{"name":"d","type":["double","null"],"default":1}]}'
     )
-    assert avro_text(schema, is_normal=True) == (
+    assert avro_text(schema, form="normal") == (
         '{"type":"record","name":"R","fields":[{"name":"d","type":["double","null"],"default":1.0}],'
         '"a":0,"z":{"a":2,"b":1}}'
     )
@@ -119,9 +119,9 @@ def test_invalid_schema(text: str, reason: str) -> None:
 )
 def test_default(schema: str, valid: str, invalid: str) -> None:
     record = '{{"type":"record","name":"R","fields":[{{"name":"f","type":{},"default":{}}}]}}'
-    parse_avro(record.format(schema, valid), checks_defaults=True)
+    parse_avro(record.format(schema, valid), is_new=True)
     with pytest.raises(AvroError, match="Invalid default for field f"):
-        parse_avro(record.format(schema, invalid), checks_defaults=True)
+        parse_avro(record.format(schema, invalid), is_new=True)
     parse_avro(record.format(schema, invalid))  # stored schemas may have it
 
 
@@ -140,7 +140,7 @@ def test_differences_of_shared_types_are_limited() -> None:
 
 def test_a_default_that_is_too_large_for_a_double_is_kept() -> None:
     field = {"name": "a", "type": "double", "default": 10**400}
-    text = avro_text(parse_avro(json.dumps({"type": "record", "name": "R", "fields": [field]})), is_normal=True)
+    text = avro_text(parse_avro(json.dumps({"type": "record", "name": "R", "fields": [field]})), form="normal")
     assert f'"default":{10**400}' in text
 
 

@@ -139,9 +139,9 @@ def test_a_failed_alternative_leaves_no_assumption() -> None:
     assert any("#/properties/second/properties/back/properties/z" in problem for problem in problems)
 
 
-def test_a_boolean_for_required_is_ignored() -> None:
-    old = schema({"type": "object", "required": True, "properties": {"a": {}}})
-    new = schema({"type": "object", "required": True, "properties": {"a": {}, "b": {}}})
+def test_a_boolean_for_required_in_a_stored_schema_is_ignored() -> None:
+    old = parse('{"type": "object", "required": true, "properties": {"a": {}}}', (), False)
+    new = schema({"type": "object", "properties": {"a": {}, "b": {}}})
     assert new.problems(old, ("new", "old"), is_lenient=False) == []
 
 

@@ -16,8 +16,8 @@ from tests.registry.recorded import rows
 EVERYTHING = """syntax = "proto2";
 package a.b;
 
-import "x.proto";
-import public "y.proto";
+import "google/protobuf/any.proto";
+import public "google/type/date.proto";
 
 option java_package = "j";
 
@@ -54,7 +54,7 @@ service S {
   rpc Get (M) returns (stream M);
   rpc Put (stream M) returns (M) {
     option deprecated = true;
-  }
+  };
 }
 """
 
@@ -86,8 +86,11 @@ def test_stored_text() -> None:
 def test_descriptor_and_back() -> None:
     data = schema(EVERYTHING).formatted("serialized")
     text = schema(data).text
-    assert text.replace("reserved 5;\n  reserved 7 to 9;", "reserved 5, 7 to 9;") == EVERYTHING
-    assert schema(text).formatted("serialized") == data
+    entry = "  message mEntry {\n    option map_entry = true;\n  \n"
+    entry += "    optional string key = 1;\n    optional N value = 2;\n  }\n"
+    expected = EVERYTHING.replace("map<string, N>", "repeated mEntry").replace("  enum E", f"{entry}  enum E")
+    assert text.replace("reserved 5;\n  reserved 7 to 9;", "reserved 5, 7 to 9;") == expected
+    assert schema(text).normal_text == schema(EVERYTHING).normal_text
 
 
 def test_descriptor_of_a_client() -> None:
@@ -155,7 +158,7 @@ def test_long_invalid_texts_are_refused_quickly(text: str, reason: str) -> None:
 def test_strings_are_stored_unchanged() -> None:
     text = 'syntax = "proto3"; message M { option (a) = { b : "c : d , e" }; string f = 1 [(g) = "h\x85i\u2028j"]; }'
     stored = schema(text).text
-    assert 'option (a) = { b: "c : d , e" };' in stored
+    assert 'option (a) = {\n    b: "c : d , e"\n  };' in stored
     assert '[(g) = "h\x85i\u2028j"];' in stored
     assert schema(stored).text == stored
 
@@ -167,7 +170,7 @@ def test_strings_are_stored_unchanged() -> None:
         ("bytes", '"a\\001 \\\\"', '"a\\001 \\\\"', b"a\\001 \\\\"),
         ("bytes", '""', '""', b""),
         ("string", '"C:\\\\new"', '"C:\\\\new"', b"C:\\new"),
-        ("string", r'"\t\101\x42\""', r'"\t\101\x42\""', b'\tAB"'),
+        ("string", r'"\t\101\x42\""', r'"\tAB\""', b'\tAB"'),
     ],
 )
 def test_defaults_can_be_read_again(kind: str, default: str, stored: str, encoded: bytes) -> None:

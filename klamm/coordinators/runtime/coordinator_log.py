@@ -51,6 +51,11 @@ class CoordinatorPartition(Protocol):
         ...
 
     @property
+    def batch_bytes_max(self) -> int:
+        """The topic's `max.message.bytes`."""
+        ...
+
+    @property
     def log_start_offset(self) -> int: ...
 
     @property

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from klamm.schemas.avro.schema import PRIMITIVES, AvroSchema, Field
+from klamm.schemas.avro.schema import NAMED, PRIMITIVES, AvroSchema, Field
+from klamm.schemas.parsed import CHANGES_MAX, Work
 
 _PROMOTIONS: Final = {
     "long": frozenset({"int"}),
@@ -14,8 +15,6 @@ _PROMOTIONS: Final = {
     "string": frozenset({"bytes"}),
 }
 """Reader's type -> writer's types that it can read."""
-_DIFFERENCES_MAX: Final = 1000
-"""A type that is used in many places has its differences in each, and their number can double with each level."""
 
 
 class Difference(NamedTuple):
@@ -34,16 +33,20 @@ def differences(reader: AvroSchema, writer: AvroSchema) -> list[Difference]:
 class _Comparison:
     def __init__(self) -> None:
         self._results: dict[tuple[int, int], list[Difference]] = {}
+        self._branches: dict[int, dict[str, list[AvroSchema]]] = {}
+        self._work = Work()
 
     def compare(self, reader: AvroSchema, writer: AvroSchema, path: tuple[str, ...]) -> list[Difference]:
+        self._work.take()
         if reader.type_name in PRIMITIVES and writer.type_name in PRIMITIVES:
             return self._calculate(reader, writer, path)
         key = (id(reader), id(writer))
         known = self._results.get(key)
         if known is not None:
             return known
+        self._work.take(8 + len(path) // 8 + len(reader.fields) + (len(reader.symbols) + len(writer.symbols)) // 8)
         self._results[key] = []  # a type that contains itself: the outer comparison decides
-        found = self._results[key] = self._calculate(reader, writer, path)[:_DIFFERENCES_MAX]
+        found = self._results[key] = self._calculate(reader, writer, path)[:CHANGES_MAX]
         return found
 
     def _calculate(self, reader: AvroSchema, writer: AvroSchema, path: tuple[str, ...]) -> list[Difference]:
@@ -51,7 +54,7 @@ class _Comparison:
         if writer.type_name == "union":
             return self._from_union(reader, writer, path)
         if kind == "union":
-            if any(not self.compare(branch, writer, path) for branch in reader.branches):
+            if any(not self.compare(branch, writer, path) for branch in self._candidates(reader, writer)):
                 return []
             return [_lacks(writer, path)]
         if kind != writer.type_name and not (reader.is_record and writer.is_record):
@@ -73,6 +76,18 @@ class _Comparison:
             return found
         return []
 
+    def _candidates(self, union: AvroSchema, writer: AvroSchema) -> list[AvroSchema]:
+        """The branches that could read a type: a named one needs its name, or has it as an alias."""
+        if id(union) not in self._branches:
+            index = self._branches[id(union)] = {}
+            for branch in union.branches:
+                self._work.take(1 + len(branch.aliases))
+                for name in (branch.name, *branch.aliases):
+                    index.setdefault(name, []).append(branch)
+        index = self._branches[id(union)]
+        names = dict.fromkeys((writer.name, writer.full_name)) if writer.type_name in NAMED else ("",)
+        return [branch for name in names for branch in index.get(name, ())]
+
     def _from_union(self, reader: AvroSchema, writer: AvroSchema, path: tuple[str, ...]) -> list[Difference]:
         found: list[Difference] = []
         for index, branch in enumerate(writer.branches):
@@ -80,6 +95,7 @@ class _Comparison:
             missing = self.compare(reader, branch, here)
             if missing:
                 found += [_lacks(branch, here)] if reader.type_name == "union" else missing
+                del found[CHANGES_MAX:]
         return found
 
     def _fields(self, reader: AvroSchema, writer: AvroSchema, path: tuple[str, ...]) -> list[Difference]:
@@ -94,6 +110,8 @@ class _Comparison:
                     found += self.compare(field.schema, writer, (*here, "type"))
                 else:
                     found.append(Difference("READER_FIELD_MISSING_DEFAULT_VALUE", here, field.name))
+            self._work.take(len(field.aliases))
+            del found[CHANGES_MAX:]
         return found
 
 

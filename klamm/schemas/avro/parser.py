@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import islice
 from typing import Any, Final
 
-from klamm.schemas.avro.defaults import is_valid_default
+from klamm.schemas.avro.defaults import Defaults
 from klamm.schemas.avro.schema import NAMED, PRIMITIVES, AvroError, AvroSchema, Field
+from klamm.schemas.avro.text import avro_text
 from klamm.schemas.json_text import read_json, write_json
+from klamm.schemas.parsed import NAME_LENGTH_MAX
 
 _SCHEMA_PROPERTIES: Final = frozenset(
     {"doc", "fields", "items", "name", "namespace", "size", "symbols", "values", "type", "aliases"}
@@ -19,53 +22,41 @@ _PRIMITIVE_SCHEMAS: Final = {name: AvroSchema(name) for name in PRIMITIVES}
 """Most types in schemas are these."""
 
 
-def parse_avro(text: str, known: Iterable[AvroSchema] = (), *, checks_defaults: bool = False) -> AvroSchema:
-    """Parse a schema, which can use the named types that `known` schemas define. Raises AvroError."""
+def parse_avro(text: str, names: dict[str, AvroSchema] | None = None, *, is_new: bool = False) -> AvroSchema:
+    """Parse a schema, which can use the types in `names`, and adds its own to them. Raises AvroError.
+
+    `is_new`: defaults are checked, and names and namespaces must be ASCII letters, digits and underscores.
+    """
     try:
         tree = read_json(text, allows_comments=True)
     except ValueError as error:
         raise AvroError(f"invalid JSON: {error}") from None
-    parser = _Parser(checks_defaults)
-    for named in named_types(known):
-        parser.names.setdefault(named.full_name, named)
-    schema = parser.parse(tree, None)
-    for field in parser.fields_with_defaults:
-        if not is_valid_default(field.schema, field.default):
-            raise AvroError(
-                f"Invalid default for field {field.name}: {write_json(field.default)} not a {_described(field.schema)}"
-            )
+    names = {} if names is None else names
+    count = len(names)
+    schema = _Parser(names).parse(tree, None)
+    if is_new:
+        _check_new(islice(names.values(), count, None))
     return schema
 
 
-def named_types(schemas: Iterable[AvroSchema]) -> list[AvroSchema]:
-    """All named types in schemas, which can share them, each once."""
-    found: dict[int, AvroSchema] = {}
-    waiting = [*schemas][::-1]
-    while waiting:
-        current = waiting.pop()
-        if current.type_name in NAMED:
-            if id(current) in found:
-                continue
-            found[id(current)] = current
-        waiting += [field.schema for field in current.fields]
-        waiting += current.branches
-        if current.of is not None:
-            waiting.append(current.of)
-    return list(found.values())
-
-
-def _described(schema: AvroSchema) -> str:
-    from klamm.schemas.avro.text import avro_text
-
-    return avro_text(schema)
+def _check_new(types: Iterable[AvroSchema]) -> None:
+    defaults = Defaults()
+    for named in types:
+        for name in (*named.full_name.split("."), *named.symbols, *named.fields_by_name):
+            if not (name.isascii() and name.isidentifier()):
+                raise AvroError(
+                    f"Illegal character in: {name or named.full_name}; "
+                    "names and the parts of namespaces must match [A-Za-z_][A-Za-z0-9_]*"
+                )
+        for field in named.fields:
+            if field.has_default and not defaults.is_valid(field.schema, field.default):
+                value, kind = write_json(field.default), avro_text(field.schema)
+                raise AvroError(f"Invalid default for field {field.name}: {value} not a {kind}")
 
 
 class _Parser:
-    def __init__(self, checks_defaults: bool) -> None:
-        self.names: dict[str, AvroSchema] = {}
-        self.fields_with_defaults: list[Field] = []
-        """Checked at the end, when all types are complete."""
-        self._checks_defaults = checks_defaults
+    def __init__(self, names: dict[str, AvroSchema]) -> None:
+        self.names = names
         self._depth = 0
 
     def parse(self, tree: Any, space: str | None) -> AvroSchema:
@@ -132,6 +123,8 @@ class _Parser:
         head, dot, last = name.rpartition(".")
         schema.name = _valid_name(last)
         schema.space = (head if dot else own_space if own_space is not None else space) or None
+        if len(schema.full_name) > NAME_LENGTH_MAX:
+            raise AvroError(f"the full name of a type can have up to {NAME_LENGTH_MAX} characters")
         schema.doc = _text(tree, "doc")
         for alias in _names(tree.get("aliases"), tree):
             schema.aliases.append(alias if "." in alias or not schema.space else f"{schema.space}.{alias}")
@@ -168,8 +161,6 @@ class _Parser:
                     raise AvroError(f"the order of field {name} must be one of {', '.join(_ORDERS)}")
             if "default" in row:
                 field.has_default, field.default = True, row["default"]
-                if self._checks_defaults:
-                    self.fields_with_defaults.append(field)
             field.props = {key: value for key, value in row.items() if key not in _FIELD_PROPERTIES}
             existing = schema.fields_by_name.get(name)
             if existing is not None:

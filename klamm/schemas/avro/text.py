@@ -3,25 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, Literal, TypeAlias
 
-from klamm.schemas.avro.defaults import normal_default
+from klamm.schemas.avro.defaults import Defaults
+from klamm.schemas.avro.normal import first_properties, keeps_default, normal_default
 from klamm.schemas.avro.schema import NAMED, PRIMITIVES, AvroSchema, Field
 from klamm.schemas.json_text import json_string, write_json
 
+Form: TypeAlias = Literal["plain", "sorted", "normal", "former normal"]
+"""`sorted` has the extra properties in order. For `former normal` see `ParsedSchema.former_text`."""
 
-def avro_text(
-    schema: AvroSchema, known: Iterable[AvroSchema] = (), *, is_sorted: bool = False, is_normal: bool = False
-) -> str:
-    """`known` types are only named. `is_sorted`: with the extra properties in order; `is_normal`: and with defaults in
-    the form of their type."""
-    return _Writer(known, is_sorted or is_normal, is_normal).text(schema, None)
+
+def avro_text(schema: AvroSchema, known: Iterable[str] = (), form: Form = "plain") -> str:
+    """The types with the full names `known` are only named."""
+    return _Writer(known, form).text(schema, None)
 
 
 class _Writer:
-    def __init__(self, known: Iterable[AvroSchema], is_sorted: bool, is_normal: bool) -> None:
-        self._written = {schema.full_name for schema in known}
-        self._is_sorted, self._is_normal = is_sorted, is_normal
+    def __init__(self, known: Iterable[str], form: Form) -> None:
+        self._written = set(known)
+        self._is_sorted, self._is_normal = form != "plain", form == "normal"
+        self._former = Defaults() if form == "former normal" else None
 
     def text(self, schema: AvroSchema, space: str | None) -> str:
         kind = schema.type_name
@@ -34,17 +36,20 @@ class _Writer:
         parts = [f'"type":"{kind}"']
         if schema.of is not None:
             parts.append(f'"{"items" if kind == "array" else "values"}":{self.text(schema.of, space)}')
-        return "{" + ",".join(parts + self._props(schema.props)) + "}"
+        return (
+            "{" + ",".join(parts + self._props(schema.props, first_properties(schema) if self._is_normal else ())) + "}"
+        )
 
     def _named(self, schema: AvroSchema, space: str | None) -> str:
         if schema.full_name in self._written:
             is_short = schema.space == space and schema.name not in PRIMITIVES
             return json_string(schema.name if is_short else schema.full_name)
         self._written.add(schema.full_name)
-        parts = [f'"type":"{schema.type_name}"', f'"name":{json_string(schema.name)}']
+        kind = "record" if self._is_normal and schema.is_record else schema.type_name
+        parts = [f'"type":"{kind}"', f'"name":{json_string(schema.name)}']
         if schema.space != space:
             parts.append(f'"namespace":{json_string(schema.space or "")}')
-        if schema.doc is not None:
+        if schema.doc or (schema.doc is not None and not self._is_normal):
             parts.append(f'"doc":{json_string(schema.doc)}')
         if schema.type_name == "enum":
             parts.append(f'"symbols":{write_json(schema.symbols)}')
@@ -54,12 +59,12 @@ class _Writer:
             parts.append(f'"size":{schema.size}')
         else:
             parts.append('"fields":[' + ",".join(self._field(field, schema.space) for field in schema.fields) + "]")
-        parts += self._props(schema.props)
+        parts += self._props(schema.props, first_properties(schema) if self._is_normal else ())
         if schema.aliases:
             prefix = f"{schema.space}." if schema.space else ""
             short = [
                 alias[len(prefix) :] if prefix and alias.rpartition(".")[0] == schema.space else alias
-                for alias in schema.aliases
+                for alias in self._aliases(schema.aliases)
             ]
             parts.append(f'"aliases":{write_json(short)}')
         return "{" + ",".join(parts) + "}"
@@ -68,15 +73,22 @@ class _Writer:
         parts = [f'"name":{json_string(field.name)}', f'"type":{self.text(field.schema, space)}']
         if field.doc is not None:
             parts.append(f'"doc":{json_string(field.doc)}')
-        if field.has_default:
-            default = normal_default(field.schema, field.default) if self._is_normal else field.default
-            parts.append(f'"default":{write_json(default)}')
+        if field.has_default and (not self._is_normal or keeps_default(field.schema, field.default)):
+            default = field.default
+            if self._is_normal or self._former:
+                default = normal_default(field.schema, default, self._former)
+            parts.append(f'"default":{write_json(default, is_sorted=self._is_normal)}')
         if field.order != "ascending":
             parts.append(f'"order":"{field.order}"')
         if field.aliases:
-            parts.append(f'"aliases":{write_json(field.aliases)}')
+            parts.append(f'"aliases":{write_json(self._aliases(field.aliases))}')
         return "{" + ",".join(parts + self._props(field.props)) + "}"
 
-    def _props(self, props: dict[str, Any]) -> list[str]:
-        items = sorted(props.items()) if self._is_sorted else props.items()
+    def _aliases(self, aliases: list[str]) -> list[str]:
+        return sorted(aliases) if self._is_normal else aliases
+
+    def _props(self, props: dict[str, Any], first: Iterable[str] = ()) -> list[str]:
+        items = (
+            {name: props[name] for name in first} | dict(sorted(props.items())) if self._is_sorted else props
+        ).items()
         return [f"{json_string(key)}:{write_json(value, is_sorted=self._is_sorted)}" for key, value in items]

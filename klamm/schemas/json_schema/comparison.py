@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from typing import Final
+from collections.abc import Hashable, Iterable, Sequence
+from typing import Any, Final
 
 from klamm.metadata.controller.hash_order import in_hash_order
 from klamm.schemas.json_schema.keywords import LIMITS, Change, limit_change
+from klamm.schemas.json_schema.matching import matches_all
 from klamm.schemas.json_schema.node import Node
 from klamm.schemas.json_schema.property_patterns import matches
+from klamm.schemas.parsed import CHANGES_MAX, Work
 
 LENIENT: Final = frozenset(
     {
@@ -22,8 +24,7 @@ LENIENT: Final = frozenset(
     }
 )
 """The changes that the policy LENIENT allows."""
-_CHANGES_MAX: Final = 1000
-"""A type that is used in many places has its changes in each, and their number can double with each level."""
+_LEAVES: Final = frozenset({"any", "boolean", "const", "integer", "none", "null", "number", "string"})
 
 Path = tuple[str, ...]
 
@@ -37,19 +38,30 @@ class Comparison:
         """Pairs without changes, those that are being compared included. The nodes keep their ids from being reused."""
         self._breaking: dict[tuple[int, int], tuple[Node, Node, int, list[Change]]] = {}
         """The changes of pairs, and the length of the path at which they were found."""
+        self._work = Work()
+        self._numbers: dict[Hashable, int] = {}
+        self._number_of: dict[int, int] = {}
+        """By the id of a list or an object in the schemas."""
 
     def compare(self, old: Node, new: Node, path: Path = ()) -> list[Change]:
+        """Raises InvalidSchemaError if it takes too many steps."""
+        self._work.take(3)
+        if old.kind in _LEAVES and new.kind in _LEAVES:
+            return self._compare(old, new, path)
         key = (id(old), id(new))
         if key in self._compatible:
             return []
         if key in self._breaking:
             _, _, length, known = self._breaking[key]
+            self._work.take(len(known) * (1 + len(path) // 8))
             return [Change(kind, (*path, *where[length:])) for kind, where in known]
+        self._work.take(8 + len(path) // 8)
         self._compatible[key] = old, new  # a type that contains itself: the outer comparison decides
-        changes = self._compare(old, new, path)[:_CHANGES_MAX]
+        changes = self._compare(old, new, path)[:CHANGES_MAX]
         if changes:
             while self._compatible.popitem()[0] != key:
                 pass  # these were compatible only if this pair was
+            self._work.take(len(changes))
             self._breaking[key] = old, new, len(path), changes
         return changes
 
@@ -78,7 +90,7 @@ class Comparison:
                 changes.append(Change("TYPE_NARROWED", path))
             return changes
         if kind in ("enum", "const"):
-            return _values(old, new, path, kind)
+            return self._values(old, new, path, kind)
         if kind == "not":
             # What the new schema forbids has to be forbidden by the old one.
             changes = self.compare(new.child(new.tree["not"]), old.child(old.tree["not"]), path)
@@ -102,23 +114,69 @@ class Comparison:
         if new.criterion not in (old.criterion, "anyOf") and not (is_extended or is_narrowed):
             return [Change("COMBINED_TYPE_CHANGED", path)]
         changes = []
-        old_parts, new_parts = _distinct(old.parts), _distinct(new.parts)
+        old_parts, new_parts = self._distinct(old.parts), self._distinct(new.parts)
         if len(old_parts) < len(new_parts) and new.criterion == "allOf":
             changes.append(Change("PRODUCT_TYPE_EXTENDED", path))
         elif len(old_parts) > len(new_parts) and old.criterion != "allOf":
             changes.append(Change("SUM_TYPE_NARROWED", path))
-        matching = [
-            [index for index, new_part in enumerate(new_parts) if not self.compare(old_part, new_part, path)]
-            for old_part in old_parts
-        ]
-        if _largest_matching(matching) < min(len(old_parts), len(new_parts)):
+        if not self._have_partners(old_parts, new_parts, path):
             changes.append(Change("COMBINED_TYPE_SUBSCHEMAS_CHANGED", path))
         return changes
+
+    def _distinct(self, parts: Iterable[Node]) -> list[Node]:
+        found: dict[tuple[str, int], Node] = {}
+        for part in parts:
+            self._work.take()
+            found.setdefault((part.kind, self._number(part.tree)), part)
+        return list(found.values())
+
+    def _have_partners(self, old: Sequence[Node], new: Sequence[Node], path: Path) -> bool:
+        """Whether each part of the shorter list has a compatible one of its own in the other."""
+        is_swapped = len(old) > len(new)
+        few, many = (new, old) if is_swapped else (old, new)
+
+        def fits(left: int, right: int) -> bool:
+            pair = (many[right], few[left]) if is_swapped else (few[left], many[right])
+            return not self.compare(*pair, path)
+
+        places = {key: index for index, part in enumerate(many) for key in self._likenesses(part)}
+        guesses = [[places[key] for key in self._likenesses(part) if key in places] for part in few]
+        return matches_all(guesses, len(many), fits)
+
+    def _likenesses(self, part: Node) -> list[Hashable]:
+        """What a part most likely shares with its other version."""
+        names = [(name, self._number(part.value(name))) for name in ("const", "title") if part.value(name) is not None]
+        return [(part.kind, self._number(part.tree)), *names]
+
+    def _number(self, value: Any) -> int:
+        """The same number for equal values."""
+        if not isinstance(value, dict | list):
+            return self._numbers.setdefault(value, len(self._numbers))
+        if id(value) not in self._number_of:
+            key: Hashable
+            if isinstance(value, dict):
+                key = frozenset(zip(value, map(self._number, value.values()), strict=True))
+            else:
+                key = tuple(map(self._number, value))
+            self._number_of[id(value)] = self._numbers.setdefault(key, len(self._numbers))
+        return self._number_of[id(value)]
+
+    def _values(self, old: Node, new: Node, path: Path, kind: str) -> list[Change]:
+        """Compare the values of `enum` or `const`."""
+        if kind == "const":
+            is_same = self._number(old.tree[kind]) == self._number(new.tree[kind])
+            return [] if is_same else [Change("ENUM_ARRAY_CHANGED", (*path, kind))]
+        self._work.take(len(old.tree[kind]) + len(new.tree[kind]))
+        before, after = (set(map(self._number, node.tree[kind])) for node in (old, new))
+        if before <= after:
+            return []
+        return [Change("ENUM_ARRAY_NARROWED" if after <= before else "ENUM_ARRAY_CHANGED", (*path, kind))]
 
     # --- objects
 
     def _objects(self, old: Node, new: Node, path: Path) -> list[Change]:
         changes = []
+        self._work.take(len(old.properties) + len(new.properties) + len(new.required))
         for name in in_hash_order(new.required):
             both = name in old.properties and name in new.properties
             if both and name not in old.required and not _has_default(new.properties[name]):
@@ -131,6 +189,7 @@ class Comparison:
                 changes += self._added_property(old, name, new, here)
             else:
                 changes += self.compare(old.properties[name], new.properties[name], here)
+            del changes[CHANGES_MAX:]
         changes += self._dependencies(old, new, path)
         changes += self._rest(old, new, (*path, "additionalProperties"), "ADDITIONAL_PROPERTIES")
         return changes + _limits(old, new, path, "object")
@@ -138,7 +197,7 @@ class Comparison:
     def _removed_property(self, old: Node, name: str, model: Node, path: Path) -> list[Change]:
         if _is_open(model):
             return []
-        rest = _rest_schema(model, name)
+        rest = self._rest_schema(model, name)
         if rest is None:
             return [] if old.kind == "none" else self._report("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", path)
         changes = self.compare(old, rest, path)
@@ -155,13 +214,21 @@ class Comparison:
             if is_required:
                 prefix = "REQUIRED_PROPERTY_WITH_DEFAULT" if _has_default(added) else "REQUIRED_PROPERTY"
             return self._report(f"{prefix}_ADDED_TO_OPEN_CONTENT_MODEL", path)
-        rest = _rest_schema(model, name)
+        rest = self._rest_schema(model, name)
         changes = [] if rest is None else self.compare(rest, added, path)
         if changes:
             changes += self._report("PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", path)
         if is_required and not _has_default(added):
             changes.append(Change("REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", path))
         return changes
+
+    def _rest_schema(self, node: Node, name: str) -> Node | None:
+        """The schema for a property that the object does not name; None if there is none."""
+        for pattern, schema in node.patterns.items():
+            self._work.take(4 * (len(pattern) + len(name)))
+            if matches(pattern, name):
+                return schema
+        return None if node.rest is None or node.rest.kind == "none" else node.rest
 
     def _rest(self, old: Node, new: Node, path: Path, name: str) -> list[Change]:
         """Compare what additional properties or items may be."""
@@ -178,6 +245,7 @@ class Comparison:
         before, after = _dependencies(old), _dependencies(new)
         for name in in_hash_order([*before, *after]):
             here, earlier, later = (*path, "dependencies", name), before.get(name), after.get(name)
+            self._work.take(1 + sum(len(names) for names in (earlier, later) if isinstance(names, list)))
             if later is None or later == []:
                 continue
             if isinstance(later, list):
@@ -203,6 +271,8 @@ class Comparison:
             else:
                 changes += self.compare(old.items, new.items, here)
         for index in range(max(len(old.tuple), len(new.tuple))):
+            self._work.take()
+            del changes[CHANGES_MAX:]
             item = (*here, str(index))
             if index >= len(new.tuple):
                 changes += self._removed_item(old.tuple[index], new, item)
@@ -250,14 +320,6 @@ def _is_open(node: Node) -> bool:
     return node.rest is None and not node.patterns
 
 
-def _rest_schema(node: Node, name: str) -> Node | None:
-    """The schema for a property that the object does not name; None if there is none."""
-    for pattern, schema in node.patterns.items():
-        if matches(pattern, name):
-            return schema
-    return None if node.rest is None or node.rest.kind == "none" else node.rest
-
-
 def _dependencies(node: Node) -> dict[str, object]:
     found: dict[str, object] = {}
     for keyword in ("dependencies", "dependentRequired", "dependentSchemas"):
@@ -268,38 +330,3 @@ def _dependencies(node: Node) -> dict[str, object]:
 def _limits(old: Node, new: Node, path: Path, kind: str) -> list[Change]:
     changes = (limit_change(limit, old.value(limit.keyword), new.value(limit.keyword), path) for limit in LIMITS[kind])
     return [change for change in changes if change is not None]
-
-
-def _values(old: Node, new: Node, path: Path, kind: str) -> list[Change]:
-    """Compare the values of `enum` or `const`."""
-    before, after = old.tree[kind], new.tree[kind]
-    if kind == "const":
-        return [] if before == after else [Change("ENUM_ARRAY_CHANGED", (*path, kind))]
-    if all(value in after for value in before):
-        return []
-    is_less = all(value in before for value in after)
-    return [Change("ENUM_ARRAY_NARROWED" if is_less else "ENUM_ARRAY_CHANGED", (*path, kind))]
-
-
-def _distinct(parts: Iterable[Node]) -> list[Node]:
-    found: list[Node] = []
-    for part in parts:
-        if not any(part is other or (part.kind, part.tree) == (other.kind, other.tree) for other in found):
-            found.append(part)
-    return found
-
-
-def _largest_matching(edges: Sequence[Sequence[int]]) -> int:
-    """The size of the largest matching in a bipartite graph: `edges[left]` has the neighbours of each left vertex."""
-    partner: dict[int, int] = {}
-
-    def augment(left: int, seen: set[int]) -> bool:
-        for right in edges[left]:
-            if right not in seen:
-                seen.add(right)
-                if right not in partner or augment(partner[right], seen):
-                    partner[right] = left
-                    return True
-        return False
-
-    return sum(augment(left, set()) for left in range(len(edges)))

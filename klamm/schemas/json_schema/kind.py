@@ -9,7 +9,7 @@ from typing import Any
 from klamm.schemas.json_schema.comparison import Comparison
 from klamm.schemas.json_schema.keywords import message
 from klamm.schemas.json_schema.node import Documents, Node, load
-from klamm.schemas.json_schema.validation import check
+from klamm.schemas.json_schema.validation import check, check_new
 from klamm.schemas.json_text import read_json, write_json
 from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema, Referenced
 
@@ -17,13 +17,13 @@ from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema, Referenced
 def parse(text: str, referenced: Sequence[Referenced], is_new: bool) -> JsonSchema:
     """Raises InvalidSchemaError."""
     try:
-        tree = read_json(text)
+        tree = read_json(text, is_exact=True)
     except ValueError as error:
         raise InvalidSchemaError(f"invalid JSON: {error}") from None
     others = {item.name: item.schema.documents for item in referenced if isinstance(item.schema, JsonSchema)}
     schema = JsonSchema(tree, Documents(tree, others))
     if is_new:
-        check(tree, schema.documents)
+        check_new(tree, schema.documents)
     return schema
 
 
@@ -50,6 +50,9 @@ class JsonSchema:
     @property
     def comparable_text(self) -> str:
         return self.text
+
+    def former_text(self, *, is_normal: bool) -> str:
+        return write_json(read_json(self.text), is_sorted=is_normal)
 
     def formatted(self, form: str) -> str:
         return self.text

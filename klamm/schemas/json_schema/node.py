@@ -12,6 +12,8 @@ from urllib.parse import unquote, urljoin
 
 from klamm.schemas.parsed import InvalidSchemaError
 
+_ID_LENGTH_MAX: Final = 10_000
+"""The id is the base of each reference."""
 CRITERIA: Final = ("allOf", "anyOf", "oneOf")
 _KEYWORDS: Final = {
     "array": frozenset({"items", "prefixItems", "additionalItems", "minItems", "maxItems", "uniqueItems", "contains"}),
@@ -62,11 +64,11 @@ class Node:
     def patterns(self) -> dict[str, Node]:
         return {pattern: self.child(tree) for pattern, tree in (self.value("patternProperties") or {}).items()}
 
-    @property
-    def required(self) -> list[str]:
+    @cached_property
+    def required(self) -> dict[str, None]:
         """Empty for the boolean of draft 3, which is about the property itself."""
         names = self.value("required")
-        return names if isinstance(names, list) else []
+        return dict.fromkeys(names if isinstance(names, list) else ())
 
     @cached_property
     def rest(self) -> Node | None:
@@ -132,8 +134,9 @@ class Documents:
 
     def __init__(self, root: Any, others: Mapping[str, Documents]) -> None:
         self.root, self._others = root, others
-        self.id = _id_of(root)
+        self.id = _id_of(root)[:_ID_LENGTH_MAX]
         self._nodes: dict[str, Node] = {}
+        self._anchors: dict[int, dict[str, Any]] = {}
 
     def node(self, reference: str) -> Node:
         """The node for a reference, the same one each time: schemas can contain themselves."""
@@ -153,23 +156,42 @@ class Documents:
         """The schema for a reference, and the document that has it. Raises InvalidSchemaError."""
         address, _, fragment = reference.partition("#")
         document = self._document(address)
-        if document is None:
-            for tree in _subschemas(self.root):
-                if isinstance(tree, dict) and _id_of(tree) in (reference, address, _join(self.id, address)):
-                    return (tree if not fragment else _at(tree, fragment, reference)), self
-            raise InvalidSchemaError(f"{reference} refers to nothing: neither this schema nor its references have it")
-        return _at(document.root, fragment, reference), document
+        if document is not None:
+            return document._at(document.root, fragment, reference), document
+        for name in (reference, address, _join(self.id, address)):
+            if name in self._with_ids:
+                return self._at(self._with_ids[name], fragment, reference), self
+        raise InvalidSchemaError(f"{reference} refers to nothing: neither this schema nor its references have it")
+
+    @cached_property
+    def _with_ids(self) -> dict[str, Any]:
+        return {_id_of(tree): tree for tree in reversed([*_subschemas(self.root)]) if _id_of(tree)}
+
+    @cached_property
+    def _by_url(self) -> dict[str, Documents]:
+        others = reversed([*self._others.items()])
+        return {url: document for name, document in others for url in (_join(self.id, name), document.id)}
 
     def _document(self, address: str) -> Documents | None:
         if address in ("", self.id):
             return self
-        if address in self._others:
-            return self._others[address]
-        absolute = _join(self.id, address)
-        for name, document in self._others.items():
-            if absolute in (_join(self.id, name), document.id):
-                return document
-        return None
+        return self._others.get(address) or self._by_url.get(_join(self.id, address))
+
+    def _at(self, tree: Any, fragment: str, reference: str) -> Any:
+        """The part of a schema that a JSON pointer or an anchor names."""
+        if not fragment or fragment.startswith("/"):
+            return _pointed(tree, fragment, reference)
+        if id(tree) not in self._anchors:
+            parts = (part for part in reversed([*_subschemas(tree)]) if isinstance(part, dict))
+            self._anchors[id(tree)] = {
+                name: part
+                for part in parts
+                for name in (part.get("$anchor"), _id_of(part).removeprefix("#"))
+                if isinstance(name, str)
+            }
+        if fragment not in self._anchors[id(tree)]:
+            raise InvalidSchemaError(f"{reference} refers to nothing: there is no such anchor")
+        return self._anchors[id(tree)][fragment]
 
 
 def _join(base: str, url: str) -> str:
@@ -184,16 +206,8 @@ def _id_of(tree: Any) -> str:
     return value.removesuffix("#") if isinstance(value, str) else ""
 
 
-def _at(tree: Any, fragment: str, reference: str) -> Any:
-    """The part of a document that a JSON pointer or an anchor names."""
-    if not fragment:
-        return tree
-    if not fragment.startswith("/"):
-        for part in _subschemas(tree):
-            if isinstance(part, dict) and fragment in (part.get("$anchor"), _id_of(part).removeprefix("#")):
-                return part
-        raise InvalidSchemaError(f"{reference} refers to nothing: there is no such anchor")
-    for token in unquote(fragment[1:]).split("/"):
+def _pointed(tree: Any, pointer: str, reference: str) -> Any:
+    for token in unquote(pointer).split("/")[1:]:
         key = token.replace("~1", "/").replace("~0", "~")
         if isinstance(tree, dict) and key in tree:
             tree = tree[key]

@@ -18,8 +18,8 @@ from klamm.runtime.steps import do_at_once
 _REPEATED_GROUP: Final = re.compile(r"\)[*+{]")
 _SIZE_MAX: Final = 4000
 """The elements of an expression that is compiled and matched at once."""
-_STEPS_MAX: Final = 5_000_000
-"""`re` takes at most 0.1 s for them."""
+_STEPS_MAX: Final = 500_000
+"""`re` takes at most 10 ms for them, in which no other thread runs."""
 
 
 def matches(pattern: str, name: str) -> bool:
@@ -39,6 +39,6 @@ def matches(pattern: str, name: str) -> bool:
         return False
 
 
-@lru_cache(maxsize=64)
+@lru_cache(maxsize=256)
 def _compiled(pattern: str) -> TopicPattern:
     return do_at_once(compile_pattern(f".*(?:{pattern}).*", _SIZE_MAX))

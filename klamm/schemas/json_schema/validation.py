@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
-from typing import Any, Final
+from collections.abc import Iterable, Iterator
+from importlib import import_module
+from typing import Any, Final, TypeAlias
 
 from klamm.schemas.json_schema.node import Documents
 from klamm.schemas.parsed import InvalidSchemaError
@@ -28,13 +29,68 @@ _LISTS_OF_SCHEMAS: Final = frozenset({"allOf", "anyOf", "oneOf", "prefixItems"})
 _MAPS_OF_SCHEMAS: Final = frozenset({"$defs", "definitions", "dependentSchemas", "patternProperties", "properties"})
 _NUMBERS: Final = frozenset({"maximum", "minimum", "multipleOf"})
 _COUNTS: Final = frozenset({"maxItems", "maxLength", "maxProperties", "minItems", "minLength", "minProperties"})
+_DEFINITIONS: Final = ("$defs", "definitions")
+_KINDS: Final = {
+    "required": (list, "an array of names, in the schema of the object"),
+    "uniqueItems": (bool, "a boolean"),
+    **dict.fromkeys(("description", "format", "title"), (str, "a string")),
+}
+_DEPTH_MAX: Final = 200
 _BROKEN_PATTERNS: Final = ("unterminated", "unbalanced", "nothing to repeat")
 """Python's errors for expressions that are invalid everywhere; others may be valid in JavaScript or Java."""
 
 
+_Path: TypeAlias = "tuple[_Path | None, str]"
+"""The path of the parent, and the rest: a text for each path would repeat long names."""
+
+
+def check_new(tree: Any, documents: Documents) -> None:
+    """`check`, and what Confluent's registry refuses in the parts that a schema uses. Raises InvalidSchemaError."""
+    level = [tree]
+    for _ in range(_DEPTH_MAX):
+        inner = (item for part in level for item in _items(part))
+        level = [item for item in inner if isinstance(item, dict | list)]
+    if level:
+        raise InvalidSchemaError(f"Invalid JSON Schema: it is nested in more than {_DEPTH_MAX} levels")
+    check(tree, documents)
+    draft = str(tree.get("$schema", "draft-07")) if isinstance(tree, dict) else ""
+    waiting: list[tuple[_Path, Any]] = [((None, "#"), tree)]
+    seen = set()
+    while waiting:
+        path, schema = waiting.pop()
+        if not isinstance(schema, dict) or id(schema) in seen:
+            continue
+        seen.add(id(schema))
+        if isinstance(schema.get("$ref"), str):
+            target, owner = documents.find(schema["$ref"])
+            waiting += [((None, schema["$ref"]), target)] if owner is documents else []
+        else:
+            _check_kinds(path, schema, draft)
+            waiting += _inner(path, {name: item for name, item in schema.items() if name not in _DEFINITIONS})
+
+
+def _items(value: Any) -> Iterable[Any]:
+    return value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
+
+
+def _check_kinds(path: _Path, schema: dict[str, Any], draft: str) -> None:
+    for name, (kind, words) in _KINDS.items():
+        if name in schema and not isinstance(schema[name], kind):
+            raise _invalid((path, name), f"must be {words}")
+    for name in _COUNTS & schema.keys():
+        if _is_number(schema[name]) and schema[name] % 1:
+            raise _invalid((path, name), "must be an integer")
+    for name in ("exclusiveMaximum", "exclusiveMinimum"):
+        is_flag = isinstance(schema.get(name), bool)
+        if name in schema and not is_flag and "draft-04" in draft:
+            raise _invalid((path, name), "must be a boolean in draft 4")
+        if is_flag and any(later in draft for later in ("draft-06", "draft-07", "draft/20")):
+            raise _invalid((path, name), "must be a number, unless $schema names draft 4")
+
+
 def check(tree: Any, documents: Documents) -> None:
-    """Check a schema with all its parts. Raises InvalidSchemaError."""
-    waiting: list[tuple[str, Any]] = [("#", tree)]
+    """Check that all parts of a schema can be compared. Raises InvalidSchemaError."""
+    waiting: list[tuple[_Path, Any]] = [((None, "#"), tree)]
     while waiting:
         path, schema = waiting.pop()
         if isinstance(schema, bool):
@@ -44,67 +100,67 @@ def check(tree: Any, documents: Documents) -> None:
         if "$ref" in schema:
             reference = schema["$ref"]
             if not isinstance(reference, str):
-                raise _invalid(f"{path}/$ref", "must be a string")
+                raise _invalid((path, "$ref"), "must be a string")
             documents.find(reference)
         waiting += _inner(path, schema)
         _check_values(path, schema)
 
 
-def _inner(path: str, schema: dict[str, Any]) -> Iterator[tuple[str, Any]]:
+def _inner(path: _Path, schema: dict[str, Any]) -> Iterator[tuple[_Path, Any]]:
     """The schemas in a schema, with their paths."""
     for name, value in schema.items():
-        here = f"{path}/{name}"
+        here = (path, name)
         if name in _SCHEMAS or (name == "items" and not isinstance(value, list)):
             yield here, value
         elif name in _LISTS_OF_SCHEMAS or name == "items":
             if not isinstance(value, list):
                 raise _invalid(here, "must be an array of schemas")
-            yield from ((f"{here}/{index}", item) for index, item in enumerate(value))
+            yield from (((here, str(index)), item) for index, item in enumerate(value))
         elif name == "dependencies" and isinstance(value, dict):
-            yield from ((f"{here}/{key}", item) for key, item in value.items() if not isinstance(item, list))
+            yield from (((here, key), item) for key, item in value.items() if not isinstance(item, list))
         elif name in _MAPS_OF_SCHEMAS:
             if not isinstance(value, dict):
                 raise _invalid(here, "must be an object with schemas")
-            yield from ((f"{here}/{key}", item) for key, item in value.items())
+            yield from (((here, key), item) for key, item in value.items())
 
 
-def _check_values(path: str, schema: dict[str, Any]) -> None:
+def _check_values(path: _Path, schema: dict[str, Any]) -> None:
     types = schema.get("type", [])
     for name in types if isinstance(types, list) else [types]:
         if not isinstance(name, str) or name not in _TYPES:
-            raise _invalid(f"{path}/type", f"must be one of {', '.join(sorted(_TYPES))}")
+            raise _invalid((path, "type"), f"must be one of {', '.join(sorted(_TYPES))}")
     for name in _NUMBERS & schema.keys():
         if not _is_number(schema[name]) or (name == "multipleOf" and schema[name] <= 0):
-            raise _invalid(f"{path}/{name}", "must be a number" if name != "multipleOf" else "must be more than 0")
+            raise _invalid((path, name), "must be a number" if name != "multipleOf" else "must be more than 0")
     for name in _COUNTS & schema.keys():
         if not _is_number(schema[name]) or schema[name] < 0:
-            raise _invalid(f"{path}/{name}", "must be a number from 0 on")
+            raise _invalid((path, name), "must be a number from 0 on")
     for name in ("exclusiveMaximum", "exclusiveMinimum"):
         if name in schema and not isinstance(schema[name], bool | int | float):
-            raise _invalid(f"{path}/{name}", "must be a number or a boolean")
+            raise _invalid((path, name), "must be a number or a boolean")
     required = schema.get("required", [])
     if not isinstance(required, list | bool) or (isinstance(required, list) and not _are_strings(required)):
-        raise _invalid(f"{path}/required", "must be an array of names")
+        raise _invalid((path, "required"), "must be an array of names")
     if "enum" in schema and not isinstance(schema["enum"], list):
-        raise _invalid(f"{path}/enum", "must be an array")
+        raise _invalid((path, "enum"), "must be an array")
     for name in ("dependencies", "dependentRequired"):
         dependencies = schema.get(name, {})
         if not isinstance(dependencies, dict):
-            raise _invalid(f"{path}/{name}", "must be an object")
+            raise _invalid((path, name), "must be an object")
         for key, names in dependencies.items():
             if (name == "dependentRequired" or isinstance(names, list)) and not _are_strings(names):
-                raise _invalid(f"{path}/{name}/{key}", "must be an array of names")
+                raise _invalid((path, f"{name}/{key}"), "must be an array of names")
     if "pattern" in schema:
-        _check_pattern(f"{path}/pattern", schema["pattern"])
+        _check_pattern((path, "pattern"), schema["pattern"])
     for pattern in schema.get("patternProperties", {}):
-        _check_pattern(f"{path}/patternProperties", pattern)
+        _check_pattern((path, "patternProperties"), pattern)
 
 
-def _check_pattern(path: str, pattern: Any) -> None:
+def _check_pattern(path: _Path, pattern: Any) -> None:
     if not isinstance(pattern, str):
         raise _invalid(path, "must be a string")
     try:
-        re.compile(pattern)
+        import_module("re._parser").parse(pattern)  # to compile a class of all characters takes milliseconds
     except re.error as error:
         if str(error).startswith(_BROKEN_PATTERNS) or "unterminated" in str(error):
             raise _invalid(path, f"is not a regular expression: {error}") from None
@@ -120,5 +176,9 @@ def _are_strings(values: Any) -> bool:
     return isinstance(values, list) and all(isinstance(value, str) for value in values)
 
 
-def _invalid(path: str, reason: str) -> InvalidSchemaError:
-    return InvalidSchemaError(f"Invalid JSON Schema: {path} {reason}")
+def _invalid(path: _Path, reason: str) -> InvalidSchemaError:
+    parent, text = path
+    while parent is not None:
+        parent, name = parent
+        text = f"{name}/{text}"
+    return InvalidSchemaError(f"Invalid JSON Schema: {text} {reason}")

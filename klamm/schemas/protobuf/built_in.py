@@ -11,7 +11,6 @@ from importlib import import_module
 from importlib.resources import files
 from typing import Final
 
-from klamm.schemas.protobuf.descriptor_reader import read_file
 from klamm.schemas.protobuf.parser import parse_proto
 from klamm.schemas.protobuf.tree import File
 
@@ -52,5 +51,7 @@ def built_in(path: str) -> File:
         return parse_proto(_CONFLUENT[path])
     folder, _, name = path.rpartition("/")
     if folder == "google/protobuf":
+        from klamm.schemas.protobuf.descriptor_reader import read_file
+
         return read_file(import_module(f"google.protobuf.{name.removesuffix('.proto')}_pb2").DESCRIPTOR.serialized_pb)
     return parse_proto(files("google.type").joinpath(name).read_text("utf-8"))

@@ -6,8 +6,9 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from klamm.metadata.controller.hash_order import in_hash_order
-from klamm.schemas.protobuf.names import Names
-from klamm.schemas.protobuf.tree import Field, File, Message, OneOf
+from klamm.schemas.parsed import CHANGES_MAX
+from klamm.schemas.protobuf.names import Found, Names, joined
+from klamm.schemas.protobuf.tree import Enum, Field, Message
 
 _INTEGER: Final = "integer"
 _GROUPS: Final = {
@@ -29,107 +30,128 @@ class Change(NamedTuple):
     path: tuple[str, ...]
 
 
-class Proto(NamedTuple):
-    file: File
-    names: Names
-
-
-def compare(old: Proto, new: Proto) -> list[Change]:
+def compare(old: Names, new: Names) -> list[Change]:
     """The breaking changes from `old` to `new`."""
-    return _Comparison(old, new).files()
+    packages = old.file.package, new.file.package
+    changes = [Change("PACKAGE_CHANGED", ())] if packages[0] != packages[1] else []
+    return changes + _Comparison(old, new).messages(old.file.messages, new.file.messages, _Place(packages, ()))
+
+
+class _Place(NamedTuple):
+    """A message in both versions: their packages, and its names below them."""
+
+    packages: tuple[str, str]
+    path: tuple[str, ...]
+
+    def scopes(self) -> list[str]:
+        return [joined(package, ".".join(self.path)) for package in self.packages]
 
 
 class _Comparison:
-    def __init__(self, old: Proto, new: Proto) -> None:
+    def __init__(self, old: Names, new: Names) -> None:
         self._old, self._new = old, new
+        self._imported: dict[tuple[str, str], list[Change]] = {}
 
-    def files(self) -> list[Change]:
-        old, new = self._old.file, self._new.file
-        changes = [Change("PACKAGE_CHANGED", ())] if old.package != new.package else []
-        return changes + self._messages(old.messages, new.messages, ())
-
-    def _messages(self, old: Sequence[Message], new: Sequence[Message], path: tuple[str, ...]) -> list[Change]:
+    def messages(self, old: Sequence[Message], new: Sequence[Message], place: _Place) -> list[Change]:
         changes = []
         before, after = ({message.name: message for message in messages} for messages in (old, new))
         for name in in_hash_order([*before, *after]):
-            if name not in after:
-                changes.append(Change("MESSAGE_REMOVED", (*path, name)))
-            elif name in before:
-                changes += self._message(before[name], after[name], (*path, name))
+            here = place._replace(path=(*place.path, name))
+            if name in before and name in after:
+                changes += self._message(before[name], after[name], here)
+            elif name in before and not before[name].is_map_entry():
+                changes.append(Change("MESSAGE_REMOVED", here.path))
+            del changes[CHANGES_MAX:]
         return changes
 
-    def _message(self, old: Message, new: Message, path: tuple[str, ...]) -> list[Change]:
+    def _message(self, old: Message, new: Message, place: _Place) -> list[Change]:
         changes = []
         before, after = ({field.number: field for field in message.fields} for message in (old, new))
-        # A field that moves into a oneof, or out of it, is not missing. Its type is not compared.
-        kept_old, kept_new = ({field.number for field in message.all_fields()} for message in (old, new))
+        in_one_ofs = {field.number for one_of in old.one_ofs for field in one_of.fields}
+        for one_of in new.one_ofs:
+            # A field that moves into a oneof is not missing. Its type is not compared.
+            moved = sum(before.pop(field.number, None) is not None for field in one_of.fields)
+            if moved > 1:
+                changes.append(Change("MULTIPLE_FIELDS_MOVED_TO_ONEOF", (*place.path, one_of.name)))
+            elif moved and any(field.number in in_one_ofs for field in one_of.fields):
+                changes.append(Change("FIELD_MOVED_TO_EXISTING_ONEOF", (*place.path, one_of.name)))
+        changes += self._one_ofs(old, new, place)
         for number in sorted(before.keys() | after.keys()):
-            here, earlier, later = (*path, str(number)), before.get(number), after.get(number)
+            here, earlier, later = (*place.path, str(number)), before.get(number), after.get(number)
             if earlier is not None and later is not None:
-                changes += self._field(earlier, later, path, here)
-            elif earlier is not None and earlier.label == "required" and number not in kept_new:
+                changes += self._field(earlier, later, place, here)
+            elif earlier is not None and earlier.label == "required":
                 changes.append(Change("REQUIRED_FIELD_REMOVED", here))
-            elif later is not None and later.label == "required" and number not in kept_old:
+            elif later is not None and later.label == "required":
                 changes.append(Change("REQUIRED_FIELD_ADDED", here))
-        changes += self._one_ofs(old, new, path)
-        return changes + self._messages(old.messages, new.messages, path)
+            del changes[CHANGES_MAX:]
+        return changes + self.messages(old.messages, new.messages, place)
 
-    def _one_ofs(self, old: Message, new: Message, path: tuple[str, ...]) -> list[Change]:
+    def _one_ofs(self, old: Message, new: Message, place: _Place) -> list[Change]:
         changes = []
-        outside = {field.number for field in old.fields}
         before, after = ({one_of.name: one_of for one_of in message.one_ofs} for message in (old, new))
         for name in in_hash_order([*before, *after]):
-            here, later = (*path, name), after.get(name)
-            if later is None:
-                continue
-            moved = [field for field in later.fields if field.number in outside]
-            if name in before:
-                removed = self._one_of(before[name], later, here)
-                changes += removed or [Change("FIELD_MOVED_TO_EXISTING_ONEOF", here) for _ in moved]
-            elif len(moved) > 1:
-                changes.append(Change("MULTIPLE_FIELDS_MOVED_TO_ONEOF", here))
+            if name in before and name in after:
+                later = {field.number: field for field in after[name].fields}
+                for field in sorted(before[name].fields, key=lambda field: field.number):
+                    here = (*place.path, name, str(field.number))
+                    if field.number in later:
+                        changes += self._field(field, later[field.number], place, here)
+                    else:
+                        changes.append(Change("ONEOF_FIELD_REMOVED", here))
+                    del changes[CHANGES_MAX:]
         return changes
 
-    def _one_of(self, old: OneOf, new: OneOf, path: tuple[str, ...]) -> list[Change]:
-        changes = []
-        after = {field.number: field for field in new.fields}
-        for field in old.fields:
-            here = (*path, str(field.number))
-            if field.number in after:
-                changes += self._field(field, after[field.number], path, here)
-            else:
-                changes.append(Change("ONEOF_FIELD_REMOVED", here))
-        return changes
-
-    def _field(self, old: Field, new: Field, scope: tuple[str, ...], path: tuple[str, ...]) -> list[Change]:
-        before, after = _kind(old, self._old, scope), _kind(new, self._new, scope)
-        if before[0] != after[0]:
+    def _field(self, old: Field, new: Field, place: _Place, path: tuple[str, ...]) -> list[Change]:
+        old_scope, new_scope = place.scopes()
+        old, new = self._old.as_map(old, old_scope), self._new.as_map(new, new_scope)
+        if old.type == new.type == "map":
+            keys = self._types(Field("", 0, old.key), Field("", 0, new.key), place, path)
+            return keys + self._types(Field("", 0, old.value), Field("", 0, new.value), place, path)
+        if "map" in (old.type, new.type):
             return [Change("FIELD_KIND_CHANGED", path)]
-        if before[0] == "message":
-            return [Change("FIELD_NAMED_TYPE_CHANGED", path)] if before != after else []
-        if before[0] == "map":
-            value = Field("", 0, old.value), Field("", 0, new.value)
-            return self._field(Field("", 0, old.key), Field("", 0, new.key), scope, path) + self._field(
-                *value, scope, path
-            )
-        if before != after:
-            return [Change("FIELD_SCALAR_KIND_CHANGED", path)]
-        if before[1] != "bytes" and old.label and new.label and old.label != new.label:
-            return [Change("FIELD_NUMERIC_LABEL_CHANGED", path)]
-        return []
+        return self._types(old, new, place, path)
+
+    def _types(self, old: Field, new: Field, place: _Place, path: tuple[str, ...]) -> list[Change]:
+        old_scope, new_scope = place.scopes()
+        before, after = _type(old, self._old, old_scope), _type(new, self._new, new_scope)
+        if isinstance(before, str) != isinstance(after, str):
+            return [Change("FIELD_KIND_CHANGED", path)]
+        if isinstance(before, str):
+            if before != after:
+                return [Change("FIELD_SCALAR_KIND_CHANGED", path)]
+            is_relabelled = before != "bytes" and old.label and new.label and old.label != new.label
+            return [Change("FIELD_NUMERIC_LABEL_CHANGED", path)] if is_relabelled else []
+        if before is None or not isinstance(after, Found):
+            return [Change("FIELD_NAMED_TYPE_CHANGED", path)] if old.type != new.type else []
+        if _local_name(before) != _local_name(after):
+            return [Change("FIELD_NAMED_TYPE_CHANGED", path)]
+        changes = self._imported_message(before, after)
+        return changes and [*changes, Change("FIELD_NAMED_TYPE_CHANGED", path)]
+
+    def _imported_message(self, old: Found, new: Found) -> list[Change]:
+        """Compare by content. The messages of the two files themselves are compared in their own place."""
+        if old.file is new.file or (old.file is self._old.file and new.file is self._new.file):
+            return []
+        assert isinstance(old.type, Message) and isinstance(new.type, Message)
+        key = old.name, new.name
+        if key not in self._imported:
+            self._imported[key] = []  # a type that contains itself: the outer comparison decides
+            place = _Place((old.file.package, new.file.package), tuple(_local_name(old).split(".")))
+            self._imported[key] = self._message(old.type, new.type, place)
+        return self._imported[key]
 
 
-def _kind(field: Field, proto: Proto, scope: tuple[str, ...]) -> tuple[str, str]:
-    """Scalar, message or map, and what must not change about it."""
-    if field.type == "map":
-        return "map", ""
+def _type(field: Field, names: Names, scope: str) -> str | Found | None:
+    """The encoding of a scalar or an enum, or the message; None if it is not known."""
     if field.type in _GROUPS:
-        return "scalar", _GROUPS[field.type]
-    package = proto.file.package
-    full_name = proto.names.full_name(field.type, ".".join((package, *scope) if package else scope)) or field.type
-    if proto.names.is_enum(full_name):
-        return "scalar", _INTEGER
-    return "message", full_name.removeprefix(f"{package}.") if package else full_name
+        return _GROUPS[field.type]
+    found = names.find(field.type, scope)
+    return _INTEGER if found is not None and isinstance(found.type, Enum) else found
+
+
+def _local_name(found: Found) -> str:
+    return found.name.removeprefix(f"{found.file.package}.")
 
 
 _TEXTS: Final = {

@@ -2,140 +2,130 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Iterable
+from typing import Any, Final
 
-from klamm.schemas.protobuf import options
-from klamm.schemas.protobuf.names import Names
-from klamm.schemas.protobuf.options import LABELS, TYPES, encode_options, unescaped, without_quotes
-from klamm.schemas.protobuf.tree import Enum, Field, File, Message, Option, Range, Service
-from klamm.schemas.protobuf.wire import encode
+from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto, FileDescriptorProto
 
-_Item = tuple[int, int | str | bytes]
+from klamm.schemas.parsed import InvalidSchemaError
+from klamm.schemas.protobuf.names import Names, joined
+from klamm.schemas.protobuf.options import write_options
+from klamm.schemas.protobuf.strings import unescaped, without_quotes
+from klamm.schemas.protobuf.tree import SCALARS, Enum, Extend, Field, Message, Range, Service, entry_of
 
-FILE_NAME: Final = "default"
+_FILE_NAME: Final = "default"
 
 
-def descriptor(file: File, names: Names) -> bytes:
-    """The descriptor of Confluent's registry: types keep the names that they have in the text."""
-    return encode(_Writer(file, names).file())
+def descriptor(names: Names) -> bytes:
+    """The descriptor of Confluent's registry: types keep the names of the text. Raises InvalidSchemaError."""
+    try:
+        return _Writer(names).file().SerializeToString()
+    except ValueError as error:
+        raise InvalidSchemaError(f"the schema has no descriptor: {error}") from None
 
 
 class _Writer:
-    def __init__(self, file: File, names: Names) -> None:
-        self._file, self._names = file, names
+    def __init__(self, names: Names) -> None:
+        self._file, self._names = names.file, names
 
-    def file(self) -> Iterator[_Item]:
+    def file(self) -> FileDescriptorProto:
         file = self._file
-        yield 1, FILE_NAME
-        if file.package:
-            yield 2, file.package
-        yield from ((3, item.path) for item in file.imports)
-        yield from ((4, encode(self._message(message, file.package))) for message in file.messages)
-        yield from ((5, encode(_enum(enum))) for enum in file.enums)
-        yield from ((6, encode(_service(service))) for service in file.services)
-        for extend in file.extends:
-            yield from ((7, encode(self._field(field, file.package, extendee=extend.name))) for field in extend.fields)
-        yield from _options(8, file.options, options.FILE)
-        for number, kind in ((10, "public"), (11, "weak")):
-            yield from ((number, index) for index, item in enumerate(file.imports) if item.kind == kind)
-        if file.syntax:
-            yield 12, file.syntax
+        target = FileDescriptorProto(name=_FILE_NAME, package=file.package or None, syntax=file.syntax or None)
+        for item in file.kept_imports():
+            if self._names.imported(item.path) is not None:  # a client could not load any other
+                if item.kind:
+                    target.public_dependency.append(len(target.dependency))
+                target.dependency.append(item.path)
+        for message in file.messages:
+            self._message(message, target.message_type.add(), file.package)
+        for enum in file.enums:
+            _enum(enum, target.enum_type.add())
+        for service in file.services:
+            _service(service, target.service.add())
+        self._extends(file.extends, target, file.package)
+        write_options(file.options, target)
+        return target
 
-    def _message(self, message: Message, scope: str) -> Iterator[_Item]:
-        scope = f"{scope}.{message.name}" if scope else message.name
-        yield 1, message.name
-        for index, one_of in enumerate(message.one_ofs):
-            yield from ((2, encode(self._field(field, scope, one_of=index))) for field in one_of.fields)
-        synthetic: list[str] = []
+    def _message(self, message: Message, target: DescriptorProto, scope: str) -> None:
+        scope, target.name = joined(scope, message.name), message.name
+        for inner in message.messages:
+            self._message(inner, target.nested_type.add(), scope)
+        for enum in message.enums:
+            _enum(enum, target.enum_type.add())
+        for one_of in message.one_ofs:
+            _one_of(target, one_of.name, [self._field(field, target.field.add(), scope) for field in one_of.fields])
         for field in message.fields:
-            one_of_index = -1
-            if field.label == "optional" and self._file.syntax == "proto3":
-                one_of_index = len(message.one_ofs) + len(synthetic)
-                synthetic.append(f"_{field.name}")
-            yield 2, encode(self._field(field, scope, one_of=one_of_index))
-        yield from ((3, encode(self._message(inner, scope))) for inner in message.messages)
-        yield from ((3, encode(_map_entry(field, self, scope))) for field in message.fields if field.type == "map")
-        yield from ((4, encode(_enum(enum))) for enum in message.enums)
-        for item in (item for ranges in message.extensions for item in ranges):
-            if isinstance(item, Range):
-                yield 5, encode([(1, item.start), (2, item.end + 1), (3, b"")])
-        for extend in message.extends:
-            yield from ((6, encode(self._field(field, scope, extendee=extend.name))) for field in extend.fields)
-        yield from _options(7, message.options, options.MESSAGE)
-        one_ofs = [one_of.name for one_of in message.one_ofs]
-        yield from ((8, encode([(1, name), (2, b"")])) for name in one_ofs + synthetic)
-        reserved = [item for ranges in message.reserved for item in ranges]
-        yield from ((9, encode([(1, item.start), (2, item.end + 1)])) for item in reserved if isinstance(item, Range))
-        yield from ((10, item) for item in reserved if isinstance(item, str))
+            row = self._field(field, target.field.add(), scope)
+            if field.type == "map":
+                entry = entry_of(field)
+                entry.name = row.type_name
+                self._message(entry, target.nested_type.add(), scope)
+            elif field.label == "optional" and self._file.syntax == "proto3":
+                row.proto3_optional = True
+                _one_of(target, f"_{field.name}", [row])
+        for statement in message.extensions:
+            for item in statement.ranges:
+                added = target.extension_range.add(start=item.start, end=item.end + 1)
+                added.options.SetInParent()
+                write_options(statement.options, added)
+        _reserved(message.reserved, target, 1)
+        self._extends(message.extends, target, scope)
+        write_options(message.options, target)
 
-    def _field(self, field: Field, scope: str, *, one_of: int = -1, extendee: str = "") -> Iterator[_Item]:
-        yield 1, field.name
-        if extendee:
-            yield 2, extendee
-        yield 3, field.number
-        label = "repeated" if field.type == "map" else field.label or ("optional" if one_of >= 0 else "")
-        if label:
-            yield 4, LABELS.index(label)
-        yield from self.type(field, scope)
-        special = {option.name: option.value for option in field.options}
-        if "default" in special:
-            default = special["default"]
-            # That of bytes keeps its escapes in a descriptor.
-            yield 7, without_quotes(default) if field.type == "bytes" else unescaped(default)
-        yield from _options(8, field.options, options.FIELD)
-        if one_of >= 0:
-            yield 9, one_of
-        if "json_name" in special:
-            yield 10, unescaped(special["json_name"])
-        if field.label == "optional" and one_of >= 0:
-            yield 17, 1
+    def _extends(self, extends: Iterable[Extend], target: Any, scope: str) -> None:
+        for extend in extends:
+            for field in extend.fields:
+                self._field(field, target.extension.add(extendee=extend.name), scope)
 
-    def type(self, field: Field, scope: str) -> Iterator[_Item]:
+    def _field(self, field: Field, target: FieldDescriptorProto, scope: str) -> FieldDescriptorProto:
+        target.name, target.number = field.name, field.number
+        if label := "repeated" if field.type == "map" else field.label:
+            target.label = FieldDescriptorProto.Label.Value(f"LABEL_{label.upper()}")
         if field.type == "map":
-            yield 6, _entry_name(field)
-        elif field.type in TYPES:
-            yield 5, TYPES.index(field.type)
+            words = field.name.split("_")
+            target.type_name = ("".join(map(str.capitalize, words)) if words[1:] else field.name) + "Entry"
+        elif field.type in SCALARS:
+            target.type = FieldDescriptorProto.Type.Value(f"TYPE_{field.type.upper()}")
         else:
-            full_name = self._names.full_name(field.type, scope)
-            if full_name is not None:
-                yield 5, TYPES.index("enum" if self._names.is_enum(full_name) else "message")
-            yield 6, field.type
+            found = self._names.find(field.type, scope)
+            target.type_name = f".{found.name}" if found and field.type.startswith(".") else field.type
+            if found is not None:
+                target.type = target.TYPE_ENUM if isinstance(found.type, Enum) else target.TYPE_MESSAGE
+        if (default := field.option("default")) is not None:
+            # That of bytes keeps its escapes in a descriptor.
+            target.default_value = without_quotes(default) if field.type == "bytes" else unescaped(default)
+        if (json_name := field.option("json_name")) is not None:
+            target.json_name = unescaped(json_name)
+        write_options(field.options, target)
+        return target
 
 
-def _entry_name(field: Field) -> str:
-    """The name of the message that a map's entries have."""
-    parts = field.name.split("_")
-    return parts[0] + "".join(part[:1].upper() + part[1:] for part in parts[1:]) + "Entry"
+def _one_of(target: DescriptorProto, name: str, fields: Iterable[FieldDescriptorProto]) -> None:
+    for field in fields:
+        field.oneof_index, field.label = len(target.oneof_decl), field.LABEL_OPTIONAL
+    target.oneof_decl.add(name=name).options.SetInParent()
 
 
-def _map_entry(field: Field, writer: _Writer, scope: str) -> Iterator[_Item]:
-    yield 1, _entry_name(field)
-    for number, name, kind in ((1, "key", field.key), (2, "value", field.value)):
-        yield 2, encode([(1, name), (3, number), *writer.type(Field(name, number, kind), scope)])
-    yield 7, encode([(7, 1)])
+def _reserved(statements: list[list[Range | str]], target: Any, past_end: int) -> None:
+    for item in (item for statement in statements for item in statement):
+        if isinstance(item, str):
+            target.reserved_name.append(item)
+        else:
+            target.reserved_range.add(start=item.start, end=item.end + past_end)
 
 
-def _enum(enum: Enum) -> Iterator[_Item]:
-    yield 1, enum.name
+def _enum(enum: Enum, target: Any) -> None:
+    target.name = enum.name
     for value in enum.values:
-        yield 2, encode([(1, value.name), (2, value.number), *_options(3, value.options, options.ENUM_VALUE)])
-    yield from _options(3, enum.options, options.ENUM)
-    reserved = [item for ranges in enum.reserved for item in ranges]
-    yield from ((4, encode([(1, item.start), (2, item.end)])) for item in reserved if isinstance(item, Range))
-    yield from ((5, item) for item in reserved if isinstance(item, str))
+        write_options(value.options, target.value.add(name=value.name, number=value.number))
+    _reserved(enum.reserved, target, 0)
+    write_options(enum.options, target)
 
 
-def _service(service: Service) -> Iterator[_Item]:
-    yield 1, service.name
+def _service(service: Service, target: Any) -> None:
+    target.name = service.name
     for method in service.methods:
-        row: list[_Item] = [(1, method.name), (2, method.request), (3, method.response)]
-        row += _options(4, method.options, options.METHOD)
-        yield 2, encode([*row, (5, int(method.streams_requests)), (6, int(method.streams_responses))])
-    yield from _options(3, service.options, options.SERVICE)
-
-
-def _options(number: int, given: list[Option], known: options.Options) -> Iterator[_Item]:
-    data = encode_options(given, known)
-    if data is not None:
-        yield number, data
+        row = target.method.add(name=method.name, input_type=method.request, output_type=method.response)
+        row.client_streaming, row.server_streaming = method.streams_requests, method.streams_responses
+        write_options(method.options, row)
+    write_options(service.options, target)

@@ -1,4 +1,4 @@
-"""Protobuf as one of the kinds of schemas."""
+"""Protobuf as one of the kinds of schemas. The protobuf library is imported only for descriptors."""
 
 from __future__ import annotations
 
@@ -8,13 +8,12 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from klamm.schemas.parsed import ParsedSchema, Referenced, is_descriptor
-from klamm.schemas.protobuf.comparison import Proto, compare, message
-from klamm.schemas.protobuf.descriptor import descriptor
-from klamm.schemas.protobuf.descriptor_reader import read_descriptor
-from klamm.schemas.protobuf.names import Names, check
+from klamm.schemas.protobuf.comparison import compare, message
+from klamm.schemas.protobuf.names import Names
 from klamm.schemas.protobuf.normal import normal
 from klamm.schemas.protobuf.parser import parse_proto
 from klamm.schemas.protobuf.text import proto_text
+from klamm.schemas.protobuf.validation import check
 
 if TYPE_CHECKING:
     from google.protobuf.descriptor import Descriptor
@@ -22,31 +21,46 @@ if TYPE_CHECKING:
 
 def parse(text: str, referenced: Sequence[Referenced], is_new: bool) -> ProtobufSchema:
     """Parse a .proto file, or a descriptor in base64. Raises InvalidSchemaError."""
-    file = read_descriptor(text) if is_descriptor(text) else parse_proto(text)
-    others = [(item.name, item.schema.proto.names) for item in referenced if isinstance(item.schema, ProtobufSchema)]
-    names = Names(file, others)
+    others = [(item.name, item.schema.names) for item in referenced if isinstance(item.schema, ProtobufSchema)]
+    if is_descriptor(text):
+        from klamm.schemas.protobuf.descriptor_reader import read_descriptor
+
+        schema = ProtobufSchema(Names(read_descriptor(text), others), text)
+        if is_new:
+            parse_proto(schema.text)  # a descriptor can have names that no file can
+    else:
+        schema = ProtobufSchema(Names(parse_proto(text), others))
     if is_new:
-        check(file, names)
-    return ProtobufSchema(Proto(file, names))
+        check(schema.names)
+    return schema
 
 
 class ProtobufSchema:
-    """A `ParsedSchema`."""
+    """A `ParsedSchema`. `descriptor`: the base64 that it was read from, if any."""
 
-    def __init__(self, proto: Proto) -> None:
-        self.proto = proto
+    def __init__(self, names: Names, descriptor: str = "") -> None:
+        self.names, self._descriptor = names, descriptor
+        self.proto = names
 
     @cached_property
     def text(self) -> str:
-        return proto_text(self.proto.file)
+        return proto_text(self.names.file)
 
-    @property
+    @cached_property
     def normal_text(self) -> str:
-        return proto_text(normal(*self.proto))
+        return proto_text(normal(self.names), is_normal=True)
 
     @property
     def comparable_text(self) -> str:
         return self.text
+
+    def former_text(self, *, is_normal: bool) -> str:
+        names = self.names
+        if self._descriptor:
+            from klamm.schemas.protobuf.descriptor_reader import read_descriptor
+
+            names = Names(read_descriptor(self._descriptor, is_former=True), names.others)
+        return proto_text(normal(names, is_former=True) if is_normal else names.file, is_former=True)
 
     def messages(self) -> dict[tuple[int, ...], Descriptor]:
         """Each message by its indexes, as serializers write them: (0, 1) is the second one in the first one.
@@ -59,11 +73,15 @@ class ProtobufSchema:
     def _messages(self) -> dict[tuple[int, ...], Descriptor]:
         from klamm.schemas.protobuf.pool import messages
 
-        return messages(self.proto.names)
+        return messages(self.names)
 
     def formatted(self, form: str) -> str:
-        return base64.b64encode(descriptor(*self.proto)).decode() if form == "serialized" else self.text
+        if form != "serialized":
+            return self.text
+        from klamm.schemas.protobuf.descriptor import descriptor
+
+        return base64.b64encode(descriptor(self.names)).decode()
 
     def problems(self, writer: ParsedSchema, names: tuple[str, str], *, is_lenient: bool) -> list[str]:
         assert isinstance(writer, ProtobufSchema)
-        return [message(change, *names) for change in compare(writer.proto, self.proto)]
+        return [message(change, *names) for change in compare(writer.names, self.names)]

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from functools import cache
+from functools import cache, cached_property
 from typing import NamedTuple
 
-from klamm.schemas.parsed import InvalidSchemaError
+from klamm.schemas.parsed import NAME_LENGTH_MAX, InvalidSchemaError
 from klamm.schemas.protobuf.built_in import PATHS, built_in
 from klamm.schemas.protobuf.tree import SCALARS, Enum, Field, File, Message, Type
 
@@ -27,92 +27,99 @@ def top_names(item: File | Message) -> list[str]:
     return [message.name for message in item.messages] + [enum.name for enum in item.enums]
 
 
-def types_of(file: File) -> Iterator[Found]:
-    """All messages and enums of a file."""
+def types_of(file: File) -> Iterator[tuple[str, Type]]:
+    """All messages and enums of a file, with their full names."""
     waiting: list[tuple[str, Sequence[Type]]] = [(file.package, [*file.messages, *file.enums])]
     while waiting:
         scope, items = waiting.pop()
         for item in items:
             name = joined(scope, item.name)
-            yield Found(name, item, file)
+            if len(name) > NAME_LENGTH_MAX:
+                raise InvalidSchemaError(f"the full name of a type can have up to {NAME_LENGTH_MAX} characters")
+            yield name, item
             if isinstance(item, Message):
                 waiting.append((name, [*item.all_messages(), *item.enums]))
 
 
 @cache
 def built_in_types(prefix: str) -> dict[str, Found]:
-    return {found.name: found for path in PATHS[prefix] for found in types_of(built_in(path))}
+    return {name: found for path in PATHS[prefix] for name, found in Names(built_in(path), ()).own.items()}
+
+
+def _candidates(name: str, scope: str) -> Iterator[str]:
+    """The full names that `name` can mean in a message or package, the innermost one first."""
+    if name.startswith("."):
+        yield name[1:]
+        return
+    while scope:
+        yield f"{scope}.{name}"
+        scope = scope.rpartition(".")[0]
+    yield name
 
 
 class Names:
-    """The types that a file can use: its own, those of the files that it refers to, and the built-in ones."""
+    """The types that a file can use: its own, those of the files that it refers to, and the built-in ones.
+
+    `others` has all those files with the names of their references, each after the ones that it refers to.
+    """
 
     def __init__(self, file: File, others: Sequence[tuple[str, Names]]) -> None:
-        self.file = file
-        self._own = {found.name: found for found in types_of(file)}
-        self.others = [names for _, names in others]
-        self._files = {path: names.file for path, names in others}
-        self._referenced: dict[str, Found] = {}
-        for _, names in others:
-            self._referenced.update(names._own)
+        self.file, self.others = file, others
+        self.own = {name: Found(name, item, file) for name, item in types_of(file)}
 
-    def find(self, name: str, scope: str) -> Found | None:
+    @cached_property
+    def referenced(self) -> dict[str, Found]:
+        return {name: found for _, names in self.others for name, found in names.own.items()}
+
+    def find(self, name: str, scope: str, *, is_exact: bool = False) -> Found | None:
         """The type that `name` refers to in a message or package."""
-        if name.startswith("."):
-            return self._get(name[1:])
-        while True:
-            found = self._get(joined(scope, name))
-            if found is not None or not scope:
+        for candidate in _candidates(name, scope):
+            found = self.own.get(candidate) or self.referenced.get(candidate)
+            for prefix in PATHS:
+                if found is None and candidate.startswith(prefix):
+                    found = built_in_types(prefix).get(candidate)
+            if found is not None:
                 return found
-            scope = scope.rpartition(".")[0]
+        if not is_exact and name.startswith(f".{scope}.") and name[1:].startswith(tuple(PATHS)):
+            # In a built-in package, a former normalized text has the scope before the name as it was written.
+            return self.find(name[len(scope) + 2 :], scope, is_exact=True)
+        return None
 
-    def find_referenced(self, full_name: str) -> Found | None:
-        return self._referenced.get(full_name)
+    def as_map(self, field: Field, scope: str) -> Field:
+        """A field whose type is the entry of a map, as that map; any other as it is."""
+        found = None if field.type in SCALARS or field.type == "map" else self.find(field.type, scope)
+        if found is None or isinstance(found.type, Enum) or not found.type.is_map_entry():
+            return field
+        key, value = found.type.fields
+        return Field(field.name, field.number, "map", "", key.type, value.type, field.options)
+
+    @cached_property
+    def own_extensions(self) -> dict[str, Field]:
+        owners: list[tuple[str, File | Message]] = [(self.file.package, self.file)]
+        owners += [(name, item) for name, item, _ in self.own.values() if isinstance(item, Message)]
+        return {
+            joined(scope, field.name): field
+            for scope, owner in owners
+            for extend in owner.extends
+            for field in extend.fields
+        }
+
+    @cached_property
+    def _extensions(self) -> dict[str, Field]:
+        found = Names(built_in("confluent/meta.proto"), ()).own_extensions
+        for names in (*(names for _, names in self.others), self):
+            found.update(names.own_extensions)
+        return found
+
+    def extension(self, name: str, scope: str) -> tuple[str, Field] | None:
+        """The field of an `extend` that `name` refers to, with its full name."""
+        known = self._extensions
+        return next(((name, known[name]) for name in _candidates(name, scope) if name in known), None)
+
+    @cached_property
+    def _files(self) -> dict[str, File]:
+        return {path: names.file for path, names in self.others}
 
     def imported(self, path: str) -> File | None:
         is_built_in = path not in self._files and any(path in paths for paths in PATHS.values())
         return built_in(path) if is_built_in else self._files.get(path)
-
-    def _get(self, name: str) -> Found | None:
-        found = self._own.get(name) or self._referenced.get(name)
-        for prefix in PATHS:
-            if found is None and name.startswith(prefix):
-                found = built_in_types(prefix).get(name)
-        return found
-
-    def full_name(self, name: str, scope: str) -> str | None:
-        found = self.find(name, scope)
-        return None if found is None else found.name
-
-    def is_enum(self, full_name: str) -> bool:
-        found = self._get(full_name)
-        return found is not None and isinstance(found.type, Enum)
-
-
-def check(file: File, names: Names) -> None:
-    """Check the names and numbers of a new file. Raises InvalidSchemaError."""
-    _check_distinct(top_names(file), file.package or "the file")
-    for full_name, item, _ in types_of(file):
-        if isinstance(item, Enum):
-            continue
-        fields = list(item.all_fields())
-        _check_distinct(top_names(item), full_name)
-        _check_distinct([field.name for field in fields], full_name)
-        numbers: dict[int, Field] = {}
-        for field in fields:
-            if field.number <= 0:
-                raise InvalidSchemaError(f"{full_name}: the number of field {field.name} must be positive")
-            other = numbers.setdefault(field.number, field)
-            if other is not field:
-                raise InvalidSchemaError(f"{full_name}: {other.name} and {field.name} have the number {field.number}")
-            for name in (field.value,) if field.type == "map" else (field.type,):
-                if name not in SCALARS and names.full_name(name, full_name) is None:
-                    raise InvalidSchemaError(f"Could not resolve type: {name}")
-
-
-def _check_distinct(names: Sequence[str], where: str) -> None:
-    seen = set()
-    for name in names:
-        if name in seen:
-            raise InvalidSchemaError(f"{name} is defined twice in {where}")
-        seen.add(name)

@@ -1,137 +1,150 @@
-"""The options of descriptor.proto: their numbers, and the names of their values."""
+"""Options between the text and a descriptor: those of descriptor.proto, and Confluent's `Meta`.
+
+Other custom options need their own files, and Confluent's registry omits them.
+"""
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable
-from typing import Final, TypeAlias
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Any, Final
 
-from klamm.schemas.protobuf.tree import Option
-from klamm.schemas.protobuf.wire import Fields, encode, read
+from google.protobuf.descriptor import FieldDescriptor
+from google.protobuf.empty_pb2 import Empty
+from google.protobuf.message import Message
+from google.protobuf.unknown_fields import UnknownFieldSet
 
-TYPES: Final = (
-    "",
-    "double",
-    "float",
-    "int64",
-    "uint64",
-    "int32",
-    "fixed64",
-    "fixed32",
-    "bool",
-    "string",
-    "group",
-    "message",
-    "bytes",
-    "uint32",
-    "enum",
-    "sfixed32",
-    "sfixed64",
-    "sint32",
-    "sint64",
-)
-LABELS: Final = ("", "optional", "required", "repeated")
-_TEXT, _FLAG = "text", "flag"
-Options: TypeAlias = dict[str, tuple[int, str | tuple[str, ...]]]
-"""Name -> number, and the kind of value or the names of an enum's values."""
+from klamm.kproto.codec_writer import write_uvarint
+from klamm.schemas.protobuf.strings import escaped, unescaped
+from klamm.schemas.protobuf.tree import Option, Value, as_list, merged
 
-FILE: Final[Options] = {
-    "java_package": (1, _TEXT),
-    "java_outer_classname": (8, _TEXT),
-    "optimize_for": (9, ("", "SPEED", "CODE_SIZE", "LITE_RUNTIME")),
-    "java_multiple_files": (10, _FLAG),
-    "go_package": (11, _TEXT),
-    "cc_generic_services": (16, _FLAG),
-    "java_generic_services": (17, _FLAG),
-    "py_generic_services": (18, _FLAG),
-    "java_generate_equals_and_hash": (20, _FLAG),
-    "deprecated": (23, _FLAG),
-    "java_string_check_utf8": (27, _FLAG),
-    "cc_enable_arenas": (31, _FLAG),
-    "objc_class_prefix": (36, _TEXT),
-    "csharp_namespace": (37, _TEXT),
-    "swift_prefix": (39, _TEXT),
-    "php_class_prefix": (40, _TEXT),
-    "php_namespace": (41, _TEXT),
-    "php_metadata_namespace": (44, _TEXT),
-    "ruby_package": (45, _TEXT),
+_ORDER: Final = """
+    java_package java_outer_classname java_multiple_files java_generate_equals_and_hash java_string_check_utf8
+    optimize_for go_package cc_generic_services java_generic_services py_generic_services
+    no_standard_descriptor_accessor ctype packed jstype allow_alias deprecated
+    cc_enable_arenas objc_class_prefix csharp_namespace swift_prefix php_class_prefix php_namespace
+    php_metadata_namespace ruby_package map_entry idempotency_level debug_redact retention targets edition_defaults
+    declaration features feature_support verification
+""".split()  # noqa: SIM905
+"""The options that Confluent's registry keeps, in the order of its text."""
+_FORMER: Final = {*_ORDER[: _ORDER.index("retention")], "message_set_wire_format", "lazy", "unverified_lazy", "weak"}
+_META: Final = {
+    "FileOptions": "confluent.file_meta",
+    "MessageOptions": "confluent.message_meta",
+    "FieldOptions": "confluent.field_meta",
+    "EnumOptions": "confluent.enum_meta",
+    "EnumValueOptions": "confluent.enum_value_meta",
 }
-MESSAGE: Final[Options] = {
-    "message_set_wire_format": (1, _FLAG),
-    "no_standard_descriptor_accessor": (2, _FLAG),
-    "deprecated": (3, _FLAG),
-    "map_entry": (7, _FLAG),
+_META_NUMBER: Final = 1088
+_META_FIELDS: Final[Mapping[str, Sequence[str]]] = {
+    "": ("doc", "params", "tags", "rules"),
+    "params": ("key", "value"),
+    "rules": ("name", "doc", "expr", "sql"),
 }
-FIELD: Final[Options] = {
-    "ctype": (1, ("STRING", "CORD", "STRING_PIECE")),
-    "packed": (2, _FLAG),
-    "deprecated": (3, _FLAG),
-    "lazy": (5, _FLAG),
-    "jstype": (6, ("JS_NORMAL", "JS_STRING", "JS_NUMBER")),
-    "weak": (10, _FLAG),
-    "unverified_lazy": (15, _FLAG),
-    "debug_redact": (16, _FLAG),
-}
-ENUM: Final[Options] = {"allow_alias": (2, _FLAG), "deprecated": (3, _FLAG)}
-ENUM_VALUE: Final[Options] = {"deprecated": (1, _FLAG)}
-SERVICE: Final[Options] = {"deprecated": (33, _FLAG)}
-METHOD: Final[Options] = {
-    "deprecated": (33, _FLAG),
-    "idempotency_level": (34, ("IDEMPOTENCY_UNKNOWN", "NO_SIDE_EFFECTS", "IDEMPOTENT")),
-}
-_ESCAPE: Final = re.compile(r"\\(?:([0-7]{1,3})|x([0-9a-fA-F]{1,2})|(.))", re.DOTALL)
-_ESCAPED: Final = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
+"""`Meta` and the messages in its fields. Their fields have the numbers from 1 on; all others are strings.
+
+No generated class reads them: it would have to be in protobuf's default pool, and it would lose the order of `params`.
+"""
 
 
-def encode_options(options: Iterable[Option], known: Options) -> bytes | None:
-    """The message with the known options; None without any. Custom options need their own files, and are omitted."""
-    fields: list[tuple[int, int | str]] = []
-    for option in options:
-        if option.name not in known:
-            continue
-        number, kind = known[option.name]
-        if kind == _TEXT:
-            fields.append((number, unescaped(option.value)))
-        elif kind == _FLAG:
-            fields.append((number, int(option.value == "true")))
-        elif option.value in kind:
-            fields.append((number, kind.index(option.value)))
-    return encode(sorted(fields, key=lambda field: field[0])) if fields else None
-
-
-def read_options(fields: Fields, number: int, known: Options) -> list[Option]:
-    """The options in a field of a descriptor."""
-    found = []
-    for data in fields.get(number, ()):
-        values = read(data)
-        for name, (option_number, kind) in known.items():
-            for value in values.get(option_number, ()):
-                if isinstance(value, bytes):
-                    found.append(Option(name, escaped(value.decode("utf-8", "replace"))))
-                elif kind == _FLAG:
-                    found.append(Option(name, "true" if value else "false"))
-                elif isinstance(kind, tuple) and value < len(kind):
-                    found.append(Option(name, kind[value]))
+def read_options(options: Message, is_former: bool) -> list[Option]:
+    kind = options.DESCRIPTOR.name
+    given = {field.name: (field, value) for field, value in options.ListFields() if not field.is_extension}
+    if is_former:
+        names = [name for name in given if name in _FORMER and (kind, name) != ("EnumValueOptions", "debug_redact")]
+    else:
+        names = [name for name in _ORDER if name in given]
+    found = [Option(name, value) for name in names for value in as_list(_value(*given[name]))]
+    if kind in _META and not is_former:
+        parts = (data for number, data in _delimited(options.SerializeToString()) if number == _META_NUMBER)
+        if meta := _read_meta(b"".join(parts), ""):
+            found.append(Option(f"({_META[kind]})", meta))
     return found
 
 
-def escaped(text: str) -> str:
-    """A quoted string."""
-    return '"' + text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n") + '"'
+def _value(field: Any, value: Any) -> Value:
+    if isinstance(value, Message):
+        return {inner.name: _value(inner, item) for inner, item in value.ListFields()}
+    if isinstance(value, str | bytes):
+        return escaped(text_of(value))
+    if not isinstance(value, int | float):
+        return [_value(field, item) for item in value]
+    return str(field.enum_type.values_by_number[value].name) if field.enum_type else str(value).lower()
 
 
-def unescaped(value: str) -> str:
-    """The value of a string in a .proto file."""
-    data = _ESCAPE.sub(_unescape, without_quotes(value).encode("utf-8", "replace").decode("latin-1"))
-    return data.encode("latin-1", "replace").decode("utf-8", "replace")
+def text_of(value: str | bytes) -> str:
+    """The library returns a string that is not UTF-8 as bytes."""
+    return value if isinstance(value, str) else value.decode("utf-8", "replace")
 
 
-def without_quotes(value: str) -> str:
-    return value[1:-1] if value.startswith('"') else value
+def _delimited(data: bytes) -> list[tuple[int, bytes]]:
+    fields: Any = UnknownFieldSet(Empty.FromString(data))
+    return [(field.field_number, field.data) for field in fields if isinstance(field.data, bytes)]
 
 
-def _unescape(match: re.Match[str]) -> str:
-    octal, hexadecimal, character = match.groups()
-    if character is not None:
-        return _ESCAPED.get(character, character)
-    return chr(int(octal, 8) if octal else int(hexadecimal, 16))
+def _read_meta(data: bytes, kind: str) -> dict[str, Value]:
+    found: dict[str, Value] = {}
+    fields = _delimited(data)
+    for number, name in enumerate(_META_FIELDS[kind], 1):
+        items = [item for at, item in fields if at == number]
+        values: list[Value] = [
+            _read_meta(item, name) if name in _META_FIELDS else escaped(text_of(item)) for item in items
+        ]
+        if kind == "params":
+            found[name] = values[-1] if values else '""'
+        elif name in ("params", "tags", "rules"):
+            found |= {name: values} if values else {}
+        elif items and items[-1]:
+            found[name] = values[-1]
+    if found.get("key") in ('"precision"', '"scale"'):  # as earlier releases of Confluent's registry wrote them
+        return dict(reversed(found.items()))
+    return found
+
+
+def write_options(given: Sequence[Option], owner: Any) -> None:
+    """Set the options of a part of a descriptor. One with a value of the wrong type is left out."""
+    meta_name = _META.get(owner.options.DESCRIPTOR.name)
+    for option in given:
+        if option.name in _ORDER:
+            _set(owner.options, option.name, option.value)
+    if meta := merged(option.nested() for option in given if option.is_custom and option.head.lstrip(".") == meta_name):
+        owner.options.MergeFromString(_field(_META_NUMBER, _meta_bytes(meta, "")))
+
+
+def _set(message: Any, name: str, value: Value) -> None:
+    field = message.DESCRIPTOR.fields_by_name.get(name)
+    if field is None:
+        return
+    target = getattr(message, name)
+    is_repeated = hasattr(target, "append")
+    if field.message_type is not None:
+        inner = target.add() if is_repeated else target
+        for key, item in value.items() if isinstance(value, dict) else ():
+            _set(inner, key, item)
+    elif isinstance(value, str):
+        with suppress(KeyError, TypeError, ValueError):
+            scalar = _scalar(field, value)
+            target.append(scalar) if is_repeated else setattr(message, name, scalar)
+
+
+def _scalar(field: Any, value: str) -> object:
+    if field.enum_type is not None:
+        return field.enum_type.values_by_name[value].number
+    if field.type == FieldDescriptor.TYPE_BOOL:
+        return unescaped(value).lower() == "true"
+    return unescaped(value) if field.type == FieldDescriptor.TYPE_STRING else int(value, 0)
+
+
+def _meta_bytes(value: Value, kind: str) -> bytes:
+    if kind and kind not in _META_FIELDS:
+        return unescaped(value).encode() if isinstance(value, str) else b""
+    fields = value if isinstance(value, dict) else {}
+    return b"".join(
+        _field(number, _meta_bytes(item, name))
+        for number, name in enumerate(_META_FIELDS[kind], 1)
+        for item in as_list(fields.get(name, []))
+    )
+
+
+def _field(number: int, data: bytes) -> bytes:
+    return write_uvarint(number << 3 | 2) + write_uvarint(len(data)) + data

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
+from klamm.schemas.parsed import NAME_LENGTH_MAX
 from klamm.schemas.protobuf.tokens import Tokens
 from klamm.schemas.protobuf.tree import (
     MAX,
     Enum,
     EnumValue,
     Extend,
+    Extensions,
     Field,
     File,
     Group,
@@ -20,10 +23,20 @@ from klamm.schemas.protobuf.tree import (
     Option,
     Range,
     Service,
+    Value,
+    as_list,
 )
 
 _LABELS: Final = ("optional", "required", "repeated")
 _DEPTH_MAX: Final = 100
+_OPTION_DEPTH_MAX: Final = 32
+_RANGES_MAX: Final = 20
+_OPTION_NAME: Final = re.compile(r"(?:\([\w.]+\)|\w+)(?:\.(?:\([\w.]+\)|\w+)){0,31}")
+_FIELD_NAME: Final = re.compile(r"[\w.]+|\[[\w.]+\]")
+
+
+class _OptionError(Exception):
+    """The brackets of a value match, but it is neither a message nor a list."""
 
 
 def parse_proto(text: str) -> File:
@@ -67,8 +80,14 @@ class _Parser:
                 tokens.fail(f"unexpected label: {word}")
         return file
 
+    def _fault(self, reason: str) -> None:
+        """An error only in a new schema: stored ones can have it."""
+        self._file.fault = self._file.fault or self._tokens.error(reason)
+
     def _syntax(self) -> None:
         tokens = self._tokens
+        if tokens.position:
+            self._fault("'syntax' must be the first statement of a file")
         tokens.take()
         tokens.expect("=")
         syntax = tokens.string()
@@ -103,9 +122,9 @@ class _Parser:
         elif word == "option":
             message.options.append(self._option_statement())
         elif tokens.accept("reserved"):
-            message.reserved.append(self._ranges())
+            message.reserved.append(self._reserved())
         elif tokens.accept("extensions"):
-            message.extensions.append(self._ranges())
+            message.extensions.append(self._extensions())
         elif tokens.accept("oneof"):
             message.one_ofs.append(self._one_of())
         else:
@@ -120,14 +139,22 @@ class _Parser:
         label = tokens.take() if tokens.peek() in _LABELS else ""
         if label == "required" and self._file.syntax == "proto3":
             tokens.fail("'required' label forbidden in proto3 field declarations")
+        if label and not needs_label:
+            self._fault(f"a field of a oneof cannot be {label}")
         if tokens.peek() == "group":
             return self._group(label)
         kind = tokens.name()
+        while tokens.peek().startswith(".") or kind.endswith("."):  # a long name can have line breaks
+            kind += tokens.name()
+            if len(kind) > NAME_LENGTH_MAX:
+                tokens.fail(f"a name can have up to {NAME_LENGTH_MAX} characters")
         if kind == "map" and tokens.accept("<"):
             key = tokens.name()
             tokens.expect(",")
             field = Field("", 0, "map", label, key, tokens.name())
             tokens.expect(">")
+            if label:
+                self._fault(f"a map cannot be {label}")
         else:
             if needs_label and not label and self._file.syntax != "proto3":
                 tokens.fail(f"unexpected label: {kind}")
@@ -170,22 +197,35 @@ class _Parser:
                 one_of.fields.append(member)
         return one_of
 
+    def _reserved(self) -> list[Range | str]:
+        found = self._ranges()
+        if self._options():
+            self._fault("'reserved' cannot have options")
+        self._tokens.expect(";")
+        return found
+
+    def _extensions(self) -> Extensions:
+        items = self._ranges()
+        found = Extensions([item for item in items if isinstance(item, Range)], self._options())
+        if len(found.ranges) < len(items):
+            self._fault("'extensions' must have numbers")
+        if len(found.ranges) > _RANGES_MAX and found.options:  # normalizing repeats the options for each range
+            self._tokens.fail(f"'extensions' with options can have up to {_RANGES_MAX} ranges")
+        self._tokens.expect(";")
+        return found
+
     def _ranges(self) -> list[Range | str]:
-        """The numbers and names of `reserved` or `extensions`."""
         tokens = self._tokens
         found: list[Range | str] = []
-        while True:
+        while not found or tokens.accept(","):
             if tokens.peek()[:1] in ('"', "'"):
                 found.append(tokens.string())
+                continue
+            start = tokens.number()
+            if tokens.accept("to"):
+                found.append(Range(start, MAX if tokens.accept("max") else tokens.number()))
             else:
-                start = end = tokens.number()
-                if tokens.accept("to"):
-                    end = MAX if tokens.accept("max") else tokens.number()
-                found.append(Range(start, end))
-            if not tokens.accept(","):
-                break
-        self._options()
-        tokens.expect(";")
+                found.append(Range(start, start, is_single=True))
         return found
 
     def _enum(self) -> Enum:
@@ -199,7 +239,7 @@ class _Parser:
             if tokens.peek() == "option":
                 enum.options.append(self._option_statement())
             elif tokens.accept("reserved"):
-                enum.reserved.append(self._ranges())
+                enum.reserved.append(self._reserved())
             else:
                 name = tokens.name()
                 tokens.expect("=")
@@ -213,6 +253,8 @@ class _Parser:
         extend = Extend(tokens.name())
         tokens.expect("{")
         while not tokens.accept("}"):
+            if tokens.accept(";"):
+                continue
             member = self._field()
             if isinstance(member, Field):
                 extend.fields.append(member)
@@ -271,26 +313,74 @@ class _Parser:
         if self._tokens.accept("["):
             while not self._tokens.accept("]"):
                 found.append(self._option())
-                self._tokens.accept(",")
+                if not self._tokens.accept(",") and self._tokens.peek() != "]":
+                    self._fault("expected ',' or ']'")
         return found
 
     def _option(self) -> Option:
         tokens = self._tokens
-        name = ""
-        while not tokens.accept("="):
-            name += tokens.take()
-        return Option(name, self._value())
+        start = tokens.position
+        while tokens.peek() != "=":
+            tokens.take()
+        name = "".join(tokens.since(start))
+        if not _OPTION_NAME.fullmatch(name):
+            self._fault("expected the name of an option")
+        tokens.take()
+        if tokens.peek() not in ("{", "["):
+            return Option(name, self._scalar())
+        start, depth = tokens.position, 0
+        while depth or tokens.position == start:
+            token = tokens.take()
+            depth += (token in ("{", "[")) - (token in ("}", "]"))
+        line = "".join(token if token in (":", ",") else f" {token}" for token in tokens.since(start))[1:]
+        end, tokens.position = tokens.position, start
+        try:
+            return Option(name, self._value(0), line)
+        except _OptionError as error:
+            self._fault(str(error))
+            tokens.position = end
+            return Option(name, line, line)
 
-    def _value(self) -> str:
+    def _scalar(self) -> str:
         tokens, first = self._tokens, self._tokens.peek()
         if first[:1] in ('"', "'"):
             return f'"{tokens.string()}"'
-        if first not in ("{", "["):
-            return tokens.take() + (tokens.take() if first in ("-", "+") else "")
-        parts = [tokens.take()]
-        depth = 1
-        while depth:
-            token = tokens.take()
-            depth += (token in ("{", "[")) - (token in ("}", "]"))
-            parts.append(token if token in (":", ",") else f" {token}")
-        return "".join(parts)
+        return tokens.take() + (tokens.take() if first in ("-", "+") else "")
+
+    def _value(self, depth: int) -> Value:
+        tokens = self._tokens
+        if depth > _OPTION_DEPTH_MAX:
+            raise _OptionError(f"an option is nested in more than {_OPTION_DEPTH_MAX} levels")
+        if tokens.accept("{"):
+            return self._option_fields(depth + 1)
+        if not tokens.accept("["):
+            value = self._scalar()
+            if not (value[-1].isalnum() or value[-1] in '"_.'):
+                raise _OptionError(f"expected a value, found {value!r}")
+            return value
+        items = []
+        while not tokens.accept("]"):
+            items.append(self._value(depth + 1))
+            if not tokens.accept(",") and tokens.peek() != "]":
+                raise _OptionError("expected ',' or ']'")
+        return items
+
+    def _option_fields(self, depth: int) -> Value:
+        """A field that is set several times has a list."""
+        tokens = self._tokens
+        fields: dict[str, Value] = {}
+        while not tokens.accept("}"):
+            name = tokens.take()
+            if name == "[" and tokens.peek() != "]":
+                name += tokens.take() + tokens.take()
+            if not _FIELD_NAME.fullmatch(name) or not (tokens.accept(":") or tokens.peek() == "{"):
+                raise _OptionError("expected a name and ':' in an option")
+            value = self._value(depth)
+            if name in fields:
+                items = fields[name] = as_list(fields[name])
+                items += as_list(value)
+            else:
+                fields[name] = value
+            if not tokens.accept(","):
+                tokens.accept(";")
+        return fields

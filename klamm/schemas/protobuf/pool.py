@@ -17,7 +17,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from klamm.schemas.parsed import InvalidSchemaError
 from klamm.schemas.protobuf.built_in import PATHS
 from klamm.schemas.protobuf.names import Found, Names, built_in_types, joined, top_names
-from klamm.schemas.protobuf.options import unescaped, without_quotes
+from klamm.schemas.protobuf.strings import unescaped, without_quotes
 from klamm.schemas.protobuf.tree import (
     MAP_KEYS,
     MAX,
@@ -28,7 +28,6 @@ from klamm.schemas.protobuf.tree import (
     File,
     Group,
     Message,
-    Range,
     camel_case,
     entry_of,
 )
@@ -40,8 +39,9 @@ def messages(names: Names) -> dict[tuple[int, ...], Descriptor]:
     """The messages of a file by their indexes. Raises InvalidSchemaError."""
     loader, file = _Loader(names), names.file
     try:
-        for item in (*names.others, names):
+        for _, item in names.others:
             loader.load(item.file)
+        loader.load(file)
         loader.load_for_any()
         if not (file.messages or file.enums) and [item.kind for item in file.imports] == ["public"]:
             file = names.imported(file.imports[0].path) or file  # Confluent's serializers count in that file
@@ -66,7 +66,7 @@ class _Loader:
     def __init__(self, names: Names) -> None:
         self.pool = DescriptorPool()
         self.root = names
-        self._names = {id(item.file): item for other in (*names.others, names) for item in other.others}
+        self._names = {id(item.file): item for _, other in (*names.others, ("", names)) for _, item in other.others}
         self._paths: dict[int, str] = {}
         self._packages: dict[int, str] = {}
         self.symbols: set[str] = set()
@@ -74,7 +74,7 @@ class _Loader:
         """The full names of enums that are not where their file has them."""
         self.extensions: set[tuple[str, int]] = set()
         self.has_any = False
-        for item in (names, *reversed(names.others)):
+        for _, item in (("", names), *reversed(names.others)):
             self.package(item.file)
 
     def package(self, file: File) -> str:
@@ -182,7 +182,7 @@ class _Writer:
         if message.is_map_entry():
             target.options.map_entry = True
         if not self._is_proto3:
-            for item in (item for ranges in message.extensions for item in ranges if isinstance(item, Range)):
+            for item in (item for statement in message.extensions for item in statement.ranges):
                 target.extension_range.add(start=item.start, end=min(item.end, MAX) + 1)
         self._extends(message.extends, target.extension, scope)
 
@@ -215,7 +215,7 @@ class _Writer:
         else:
             target.type = _Field.TYPE_ENUM if isinstance(found.type, Enum) else _Field.TYPE_MESSAGE
             target.type_name = self._use(found)
-        given = {option.name: option.value for option in field.options}
+        given = {option.name: option.value for option in field.options if isinstance(option.value, str)}
         is_number = target.type not in (_Field.TYPE_MESSAGE, _Field.TYPE_STRING, _Field.TYPE_BYTES)
         if "packed" in given and field.label == "repeated" and is_number:
             target.options.packed = given["packed"] == "true"
@@ -230,7 +230,7 @@ class _Writer:
         found = self._names.find(name, scope)
         if found is not None and found.name.startswith("google.protobuf.") and found.file is not self._file:
             # A reference that replaces a built-in file does so for all files, as JSON depends on the names.
-            return self._loader.root.find_referenced(found.name) or found
+            return self._loader.root.referenced.get(found.name) or found
         return found
 
     def _use(self, found: Found) -> str:
@@ -246,7 +246,7 @@ class _Writer:
                 continue
             if found.name.startswith("google.protobuf."):
                 continue
-            ranges = [item for items in found.type.extensions for item in items if isinstance(item, Range)]
+            ranges = [item for statement in found.type.extensions for item in statement.ranges]
             for field in extend.fields:
                 key = self._use(found), field.number
                 is_allowed = field.type != "map" and any(item.start <= field.number <= item.end for item in ranges)

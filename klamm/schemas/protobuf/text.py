@@ -6,10 +6,13 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from klamm.schemas.parsed import InvalidSchemaError
+from klamm.schemas.protobuf.strings import stored_string, without_quotes
 from klamm.schemas.protobuf.tree import (
     MAX,
     Enum,
     Extend,
+    Extensions,
     Field,
     File,
     Group,
@@ -19,24 +22,158 @@ from klamm.schemas.protobuf.tree import (
     Option,
     Range,
     Service,
+    Value,
 )
 
-_QUOTED_WORD: Final = re.compile(r'"[A-Za-z0-9_]+"')
+_WORD: Final = re.compile(r"[\w.+-]+", re.ASCII)
+_QUOTED_WORD: Final = re.compile(r'"\w+"', re.ASCII)
+_SPECIAL: Final = ("default", "json_name")
+_LENGTH_MAX: Final = 1 << 25
+"""Of a block. The indentation of deeply nested lines can be a hundred times their text."""
 
 
-def proto_text(file: File) -> str:
-    head = f'syntax = "{file.syntax}";\n' if file.syntax else ""
-    head += f"package {file.package};\n" if file.package else ""
-    imports = [f'import {item.kind + " " if item.kind else ""}"{item.path}";\n' for item in file.imports]
-    types = [_message(message) for message in file.messages] + [_enum(enum) for enum in file.enums]
-    sections = [
-        imports,
-        [_option_statement(option) for option in file.options],
-        types,
-        [_extend(extend) for extend in file.extends],
-        [_service(service) for service in file.services],
-    ]
-    return head + _sections(sections)
+def proto_text(file: File, *, is_normal: bool = False, is_former: bool = False) -> str:
+    """`is_normal`: the options are in order already. `is_former`: see `ParsedSchema.former_text`."""
+    return _Printer(is_normal and not is_former, is_former).file(file)
+
+
+class _Printer:
+    def __init__(self, is_ordered: bool, is_former: bool) -> None:
+        self._is_ordered, self._is_former = is_ordered, is_former
+
+    def file(self, file: File) -> str:
+        head = f'syntax = "{file.syntax}";\n' if file.syntax else ""
+        head += f"package {file.package};\n" if file.package else ""
+        imports = file.imports if self._is_former else file.kept_imports()
+        sections = [
+            [f'import {item.kind + " " if item.kind else ""}"{item.path}";\n' for item in imports],
+            self._statements(file.options),
+            self._types(file),
+            [self._extend(extend) for extend in file.extends],
+            [self._service(service) for service in file.services],
+        ]
+        return head + _sections(sections)
+
+    def _types(self, owner: File | Message) -> list[str]:
+        return [self._message(message) for message in owner.messages] + [self._enum(enum) for enum in owner.enums]
+
+    def _message(self, message: Message) -> str:
+        groups = [self._group(group) for group in message.groups]
+        extensions = [self._extensions(statement) for statement in message.extensions]
+        extends, types = [self._extend(extend) for extend in message.extends], self._types(message)
+        sections = [
+            self._reserved(message),
+            self._statements(message.options),
+            self._fields(message.fields),
+            [self._one_of(one_of) for one_of in message.one_ofs],
+            *([extensions, groups, types, extends] if self._is_former else [groups, extensions, extends, types]),
+        ]
+        return _block(f"message {message.name}", sections)
+
+    def _fields(self, fields: Iterable[Field]) -> list[str]:
+        return [self._field(field) for field in fields]
+
+    def _field(self, field: Field) -> str:
+        kind = f"map<{field.key}, {field.value}>" if field.type == "map" else field.type
+        label = f"{field.label} " if field.label else ""
+        options = field.options
+        if not self._is_ordered:
+            options = sorted(options, key=lambda option: _SPECIAL.index(option.name) if option.name in _SPECIAL else -1)
+        return f"{label}{kind} {field.name} = {field.number}{self._inline(options, field.type)};\n"
+
+    def _group(self, group: Group) -> str:
+        label = f"{group.label} " if group.label else ""
+        return _block(f"{label}group {group.name} = {group.number}", [self._fields(group.fields)])
+
+    def _one_of(self, one_of: OneOf) -> str:
+        groups = [self._group(group) for group in one_of.groups]
+        return _block(f"oneof {one_of.name}", [self._statements(one_of.options), self._fields(one_of.fields), groups])
+
+    def _enum(self, enum: Enum) -> str:
+        reserved, options = self._reserved(enum), self._statements(enum.options)
+        values = [f"{value.name} = {value.number}{self._inline(value.options)};\n" for value in enum.values]
+        sections = [reserved, options, values] if self._is_former else [reserved + options + values]
+        return _block(f"enum {enum.name}", sections)
+
+    def _extend(self, extend: Extend) -> str:
+        return _block(f"extend {extend.name}", [self._fields(extend.fields)])
+
+    def _service(self, service: Service) -> str:
+        methods = [self._method(method) for method in service.methods]
+        return _block(f"service {service.name}", [self._statements(service.options), methods])
+
+    def _method(self, method: Method) -> str:
+        request = f"{'stream ' if method.streams_requests else ''}{method.request}"
+        response = f"{'stream ' if method.streams_responses else ''}{method.response}"
+        head = f"rpc {method.name} ({request}) returns ({response})"
+        if not method.options:
+            return f"{head};\n"
+        text = _block(head, [self._statements(method.options)])
+        return text if self._is_former else f"{text[:-1]};\n"
+
+    def _reserved(self, owner: Message | Enum) -> list[str]:
+        return [f"reserved {self._ranges(items)};\n" for items in owner.reserved]
+
+    def _extensions(self, statement: Extensions) -> str:
+        options = "" if self._is_former else self._inline(statement.options)
+        return f"extensions {self._ranges(statement.ranges)}{options};\n"
+
+    def _ranges(self, items: Sequence[Range | str]) -> str:
+        texts = []
+        for item in items:
+            if isinstance(item, str):
+                texts.append(f'"{item}"')
+            elif item.is_single or (self._is_former and item.start == item.end):
+                texts.append(str(item.start))
+            else:
+                is_max = item.end == MAX or (item.end > MAX and not self._is_former)
+                texts.append(f"{item.start} to {'max' if is_max else item.end}")
+        return ", ".join(texts)
+
+    # --- options
+
+    def _statements(self, options: Iterable[Option]) -> list[str]:
+        return [f"option {self._option(option)};\n" for option in options]
+
+    def _inline(self, options: Sequence[Option], field_type: str = "") -> str:
+        """The options of a field."""
+        return f" {_short_list([self._option(option, field_type) for option in options])}" if options else ""
+
+    def _option(self, option: Option, field_type: str = "") -> str:
+        value = option.value
+        if isinstance(value, str) and field_type and option.name in _SPECIAL:
+            text = self._special(value, field_type if option.name == "default" else "string")
+        elif self._is_former:
+            text = option.tokens or str(value)
+        else:
+            text = _short_list([_value(item) for item in value]) if isinstance(value, list) else _value(value)
+        return f"{option.name} = {text}"
+
+    def _special(self, value: str, kind: str) -> str:
+        """Confluent's registry quotes only strings. Only a word can be read again without quotes."""
+        if kind == "bytes":
+            return value[1:-1] if _QUOTED_WORD.fullmatch(value) else value
+        if self._is_former:
+            return value
+        is_word = kind != "string" and _WORD.fullmatch(without_quotes(value))
+        return without_quotes(value) if is_word else stored_string(value)
+
+
+def _value(value: Value) -> str:
+    if isinstance(value, dict):
+        return "{\n" + _lines([f"{name}: {_value(item)}" for name, item in value.items()]) + "}"
+    if isinstance(value, list):
+        return "[\n" + _lines([_value(item) for item in value]) + "]"
+    return stored_string(value) if value.startswith('"') else value
+
+
+def _short_list(texts: Sequence[str]) -> str:
+    """One item is on the same line, more have a line each."""
+    return f"[{texts[0]}]" if len(texts) == 1 else f"[\n{_lines(texts)}]"
+
+
+def _lines(texts: Sequence[str]) -> str:
+    return _indented(",\n".join(texts)) if texts else ""
 
 
 def _sections(sections: Iterable[Sequence[str]]) -> str:
@@ -45,103 +182,12 @@ def _sections(sections: Iterable[Sequence[str]]) -> str:
 
 
 def _indented(text: str) -> str:
-    # `splitlines` would also split strings with other separators, such as U+0085.
-    return "".join(f"  {line}\n" for line in text.removesuffix("\n").split("\n"))
+    if len(text) > _LENGTH_MAX:
+        raise InvalidSchemaError("the schema is too large with the indentation of its stored text")
+    return "  " + text.removesuffix("\n").replace("\n", "\n  ") + "\n"
 
 
 def _block(head: str, sections: Iterable[Sequence[str]]) -> str:
     """Empty lines between sections are not indented, unless the whole block is in another one."""
-    body = _sections([_indented(text) for text in section] for section in sections)
+    body = _sections([_indented("".join(section))] for section in sections if section)
     return f"{head} {{{body}}}\n"
-
-
-def _message(message: Message) -> str:
-    return _block(
-        f"message {message.name}",
-        [
-            [f"reserved {_ranges(ranges)};\n" for ranges in message.reserved],
-            [_option_statement(option) for option in message.options],
-            [_field(field) for field in message.fields],
-            [_one_of(one_of) for one_of in message.one_ofs],
-            [f"extensions {_ranges(ranges)};\n" for ranges in message.extensions],
-            [_group(group) for group in message.groups],
-            [_message(inner) for inner in message.messages] + [_enum(enum) for enum in message.enums],
-            [_extend(extend) for extend in message.extends],
-        ],
-    )
-
-
-def _field(field: Field) -> str:
-    kind = f"map<{field.key}, {field.value}>" if field.type == "map" else field.type
-    label = f"{field.label} " if field.label else ""
-    options = [
-        # Confluent's registry stores the default of bytes without quotes. Only a word can be read again without them.
-        Option(option.name, option.value[1:-1])
-        if (field.type, option.name) == ("bytes", "default") and _QUOTED_WORD.fullmatch(option.value)
-        else option
-        for option in field.options
-    ]
-    return f"{label}{kind} {field.name} = {field.number}{_inline(options)};\n"
-
-
-def _group(group: Group) -> str:
-    label = f"{group.label} " if group.label else ""
-    return _block(f"{label}group {group.name} = {group.number}", [[_field(field) for field in group.fields]])
-
-
-def _one_of(one_of: OneOf) -> str:
-    options = [_option_statement(option) for option in one_of.options]
-    fields = [_field(field) for field in one_of.fields]
-    return _block(f"oneof {one_of.name}", [options, fields, [_group(group) for group in one_of.groups]])
-
-
-def _enum(enum: Enum) -> str:
-    values = [f"{value.name} = {value.number}{_inline(value.options)};\n" for value in enum.values]
-    reserved = [f"reserved {_ranges(ranges)};\n" for ranges in enum.reserved]
-    return _block(f"enum {enum.name}", [reserved, [_option_statement(option) for option in enum.options], values])
-
-
-def _extend(extend: Extend) -> str:
-    return _block(f"extend {extend.name}", [[_field(field) for field in extend.fields]])
-
-
-def _service(service: Service) -> str:
-    options = [_option_statement(option) for option in service.options]
-    return _block(f"service {service.name}", [options, [_method(method) for method in service.methods]])
-
-
-def _method(method: Method) -> str:
-    request = f"{'stream ' if method.streams_requests else ''}{method.request}"
-    response = f"{'stream ' if method.streams_responses else ''}{method.response}"
-    head = f"rpc {method.name} ({request}) returns ({response})"
-    options = [_option_statement(option) for option in method.options]
-    return _block(head, [options]) if options else f"{head};\n"
-
-
-def _option_statement(option: Option) -> str:
-    return f"option {option.name} = {option.value};\n"
-
-
-def _inline(options: Sequence[Option]) -> str:
-    """The options of a field. One is on the same line, more have a line each."""
-    if not options:
-        return ""
-    texts = [f"{option.name} = {option.value}" for option in _in_order(options)]
-    return f" [{texts[0]}]" if len(texts) == 1 else " [\n  " + ",\n  ".join(texts) + "\n]"
-
-
-def _in_order(options: Sequence[Option]) -> list[Option]:
-    special = ("default", "json_name")
-    last = [option for name in special for option in options if option.name == name]
-    return [option for option in options if option.name not in special] + last
-
-
-def _ranges(ranges: Sequence[Range | str]) -> str:
-    texts = []
-    for item in ranges:
-        if isinstance(item, str):
-            texts.append(f'"{item}"')
-        else:
-            end = "max" if item.end == MAX else str(item.end)
-            texts.append(str(item.start) if item.start == item.end else f"{item.start} to {end}")
-    return ", ".join(texts)

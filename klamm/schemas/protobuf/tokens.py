@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import re
+from array import array
 from typing import Final, NoReturn
 
-from klamm.schemas.parsed import InvalidSchemaError
+from klamm.schemas.parsed import NAME_LENGTH_MAX, InvalidSchemaError
 
 _TOKEN: Final = re.compile(
     r"""\s+|//[^\n]*|/\*.*?\*/
     |(?P<open>/\*)
-    |(?P<string>"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*')
+    |(?P<string>"(?:[^"\\\n]++|\\.)*+"|'(?:[^'\\\n]++|\\.)*+')
     |(?P<word>[+-]?(?:\.?[A-Za-z_][\w.]*|\.?\d[\w.]*(?:(?<=[eE])[+-]\d+)?))
-    |(?P<sign>[-+{}\[\]()<>;,=:/])
+    |(?P<sign>[-+{}\[\]()<>;,=:/.])
     |(?P<other>.)""",
     re.VERBOSE | re.DOTALL,
 )
+_QUOTE: Final = re.compile(r'(\\.)|"', re.DOTALL)
 _END: Final = ""
 
 
@@ -24,33 +26,37 @@ class Tokens:
 
     def __init__(self, text: str) -> None:
         self._text = text
-        self._tokens: list[tuple[str, int]] = []
+        self._tokens: list[str] = []
+        self._starts = array("q")
         for match in _TOKEN.finditer(text):
             if match.lastgroup == "open":
                 self._fail_at(match.start(), "a comment has no end")
             if match.lastgroup == "other":
                 self._fail_at(match.start(), f"unexpected {match[0]!r}")
             if match.lastgroup is not None:
-                self._tokens.append((match[0], match.start()))
-        self._tokens.append((_END, len(text)))
-        self._next = 0
+                self._tokens.append(match[0])
+                self._starts.append(match.start())
+        self._tokens.append(_END)
+        self._starts.append(len(text))
+        self.position = 0
+        """The index of the next token."""
 
     def peek(self) -> str:
         """The next token; empty at the end."""
-        return self._tokens[self._next][0]
+        return self._tokens[self.position]
 
     def take(self) -> str:
         token = self.peek()
         if token == _END:
             self.fail("unexpected end of file")
-        self._next += 1
+        self.position += 1
         return token
 
     def accept(self, token: str) -> bool:
         """Skip the next token if it is this one."""
         if self.peek() != token:
             return False
-        self._next += 1
+        self.position += 1
         return True
 
     def expect(self, token: str) -> None:
@@ -62,6 +68,8 @@ class Tokens:
         token = self.peek()
         if not token or not (token[0].isalpha() or token[0] in "_."):
             self.fail(f"expected a name, found {token!r}" if token else "unexpected end of file")
+        if len(token) > NAME_LENGTH_MAX:
+            self.fail(f"a name can have up to {NAME_LENGTH_MAX} characters")
         return self.take()
 
     def number(self) -> int:
@@ -72,7 +80,7 @@ class Tokens:
             is_octal = len(token) > 1 and token[0] == "0" and token.isdecimal()
             return int(token, 8 if is_octal else 0)
         except ValueError:
-            self._next -= 1
+            self.position -= 1
             self.fail(f"expected a number, found {token!r}")
 
     def string(self) -> str:
@@ -83,13 +91,23 @@ class Tokens:
         while self.peek()[:1] in ('"', "'"):
             token = self.take()
             inner = token[1:-1]
-            parts.append(inner.replace('"', '\\"') if token[0] == "'" else inner)
+            parts.append(_QUOTE.sub(lambda match: match[1] or '\\"', inner) if token[0] == "'" else inner)
         return "".join(parts)
 
-    def fail(self, reason: str) -> NoReturn:
-        self._fail_at(self._tokens[self._next][1], reason)
+    def since(self, position: int) -> list[str]:
+        return self._tokens[position : self.position]
 
-    def _fail_at(self, position: int, reason: str) -> NoReturn:
-        line = self._text.count("\n", 0, position) + 1
-        column = position - self._text.rfind("\n", 0, position)
-        raise InvalidSchemaError(f"Syntax error in :{line}:{column}: {reason}")
+    def fail(self, reason: str) -> NoReturn:
+        self._fail_at(self._starts[self.position], reason)
+
+    def error(self, reason: str) -> str:
+        """The text for an error at the next token."""
+        return self._error_at(self._starts[self.position], reason)
+
+    def _fail_at(self, start: int, reason: str) -> NoReturn:
+        raise InvalidSchemaError(self._error_at(start, reason))
+
+    def _error_at(self, start: int, reason: str) -> str:
+        line = self._text.count("\n", 0, start) + 1
+        column = start - self._text.rfind("\n", 0, start)
+        return f"Syntax error in :{line}:{column}: {reason}"

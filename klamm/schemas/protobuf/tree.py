@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 SCALARS: Final = frozenset(
     {
@@ -31,23 +31,51 @@ MAX: Final = 536870911
 """The highest field number, `max` in ranges."""
 
 
-@dataclass
+Value: TypeAlias = "str | list[Value] | dict[str, Value]"
+"""A string is as in the file: quoted and with its escapes, or a word such as a number."""
+_NAME_PART: Final = re.compile(r"\(([^)]*)\)|([^.]+)")
+
+
+@dataclass(slots=True)
 class Option:
-    """`value` is text as in the file: a quoted string, a number, a name, or a message in braces."""
+    """`name` is as written, such as `(a).b`. `tokens`: a list or a message as a text of one line."""
 
     name: str
-    value: str
+    value: Value
+    tokens: str = field(default="", compare=False)
+
+    @property
+    def is_custom(self) -> bool:
+        return self.name.startswith("(")
+
+    @property
+    def head(self) -> str:
+        """The name of the option itself: `a` of `(a).b`."""
+        return self.name[1:].partition(")")[0] if self.is_custom else self.name
+
+    def nested(self) -> Value:
+        """The value of a custom option itself: `{b: 1}` for `(a).b = 1`."""
+        value = self.value
+        for extension, name in _NAME_PART.findall(self.name)[:0:-1]:
+            value = {extension or name: value}
+        return value
 
 
-@dataclass
-class Range:
-    """`end` is included."""
+class Range(NamedTuple):
+    """`end` is included. `is_single`: written as one number."""
 
     start: int
     end: int
+    is_single: bool = False
 
 
-@dataclass
+@dataclass(slots=True)
+class Extensions:
+    ranges: list[Range]
+    options: list[Option] = field(default_factory=list)
+
+
+@dataclass(slots=True)
 class Field:
     """`type` is as written, or `map` with `key` and `value` types."""
 
@@ -60,8 +88,13 @@ class Field:
     value: str = ""
     options: list[Option] = field(default_factory=list)
 
+    def option(self, name: str) -> str | None:
+        """The value of an option that has a string or a word."""
+        values = [option.value for option in self.options if option.name == name]
+        return values[-1] if values and isinstance(values[-1], str) else None
 
-@dataclass
+
+@dataclass(slots=True)
 class Group:
     label: str
     name: str
@@ -69,7 +102,7 @@ class Group:
     fields: list[Field] = field(default_factory=list)
 
 
-@dataclass
+@dataclass(slots=True)
 class OneOf:
     name: str
     fields: list[Field] = field(default_factory=list)
@@ -77,14 +110,14 @@ class OneOf:
     options: list[Option] = field(default_factory=list)
 
 
-@dataclass
+@dataclass(slots=True)
 class EnumValue:
     name: str
     number: int
     options: list[Option] = field(default_factory=list)
 
 
-@dataclass
+@dataclass(slots=True)
 class Enum:
     name: str
     values: list[EnumValue] = field(default_factory=list)
@@ -92,7 +125,7 @@ class Enum:
     reserved: list[list[Range | str]] = field(default_factory=list)
 
 
-@dataclass
+@dataclass(slots=True)
 class Message:
     """`reserved` and `extensions` have an item for each statement."""
 
@@ -105,7 +138,7 @@ class Message:
     extends: list[Extend] = field(default_factory=list)
     options: list[Option] = field(default_factory=list)
     reserved: list[list[Range | str]] = field(default_factory=list)
-    extensions: list[list[Range | str]] = field(default_factory=list)
+    extensions: list[Extensions] = field(default_factory=list)
 
     def all_fields(self) -> Iterator[Field]:
         """The fields, and those in a oneof."""
@@ -127,18 +160,18 @@ class Message:
         """Whether this is the entry of a map in the form that a descriptor has."""
         return (
             Option("map_entry", "true") in self.options
-            and [(item.name, item.number) for item in self.fields] == [("key", 1), ("value", 2)]
+            and [(item.name, item.number) for item in self.fields[:3]] == [("key", 1), ("value", 2)]
             and self.fields[0].type in MAP_KEYS
         )
 
 
-@dataclass
+@dataclass(slots=True)
 class Extend:
     name: str
     fields: list[Field] = field(default_factory=list)
 
 
-@dataclass
+@dataclass(slots=True)
 class Method:
     name: str
     request: str
@@ -148,24 +181,26 @@ class Method:
     options: list[Option] = field(default_factory=list)
 
 
-@dataclass
+@dataclass(slots=True)
 class Service:
     name: str
     methods: list[Method] = field(default_factory=list)
     options: list[Option] = field(default_factory=list)
 
 
-@dataclass
-class Import:
+class Import(NamedTuple):
     """`kind`: `public`, `weak`, or empty."""
 
     path: str
     kind: str = ""
 
 
-@dataclass
+@dataclass(slots=True)
 class File:
-    """`syntax` is empty if the file has none, which means proto2."""
+    """`syntax` is empty if the file has none, which means proto2.
+
+    `fault`: the first thing in its text that a new schema must not have.
+    """
 
     syntax: str = ""
     package: str = ""
@@ -175,6 +210,11 @@ class File:
     enums: list[Enum] = field(default_factory=list)
     extends: list[Extend] = field(default_factory=list)
     services: list[Service] = field(default_factory=list)
+    fault: str = ""
+
+    def kept_imports(self) -> list[Import]:
+        """Confluent's registry writes the public ones last, and drops the weak ones."""
+        return [item for kind in ("", "public") for item in self.imports if item.kind == kind]
 
 
 Type: TypeAlias = Message | Enum
@@ -190,3 +230,26 @@ def entry_of(item: Field) -> Message:
     name = camel_case(item.name)
     fields = [Field("key", 1, item.key), Field("value", 2, item.value)]
     return Message(f"{name[:1].upper()}{name[1:]}Entry", fields, options=[Option("map_entry", "true")])
+
+
+def as_list(value: Value) -> list[Value]:
+    return value if isinstance(value, list) else [value]
+
+
+def merged(values: Iterable[Value]) -> Value:
+    """The values of one option, as Confluent's registry joins them: a field in several gets a list of its values."""
+    last: Value = {}
+    fields: dict[str, list[Value]] = {}
+    for last in values:
+        if not isinstance(last, dict):
+            fields = {}
+            continue
+        for name, value in last.items():
+            fields.setdefault(name, []).append(value)
+    if not isinstance(last, dict):
+        return last
+    return {name: _distinct(items) if items[1:] else items[0] for name, items in fields.items()}
+
+
+def _distinct(values: list[Value]) -> Value:
+    return list({repr(item): item for value in values for item in as_list(value)}.values())

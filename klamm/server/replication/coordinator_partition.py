@@ -37,6 +37,10 @@ class LocalCoordinatorPartition:
         return self._partition.leader_epoch
 
     @property
+    def batch_bytes_max(self) -> int:
+        return self._partition.log.config.max_message_bytes
+
+    @property
     def log_start_offset(self) -> int:
         return self._partition.log.log_start_offset
 

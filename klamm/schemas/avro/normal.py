@@ -1,0 +1,83 @@
+"""What Confluent's registry changes in defaults and properties when it normalizes a schema."""
+
+from __future__ import annotations
+
+import struct
+from math import floor, log10
+from typing import Any, Final
+
+from klamm.schemas.avro.defaults import Defaults
+from klamm.schemas.avro.schema import AvroSchema
+
+_LOGICAL_TYPES: Final = {
+    "big-decimal": "bytes",
+    "date": "int",
+    "time-millis": "int",
+    "time-micros": "long",
+    "uuid": "string",
+    **{f"{local}timestamp-{unit}": "long" for local in ("", "local-") for unit in ("millis", "micros", "nanos")},
+}
+_FIXED_SIZES: Final = {"uuid": 16, "duration": 12}
+_DOUBLE_END: Final = 1 << 1023
+"""`float` refuses larger integers."""
+_FLOAT_MAX: Final = 3.4028234e38
+
+
+def first_properties(schema: AvroSchema) -> list[str]:
+    """The properties of a valid logical type, which come before all others."""
+    name = schema.props.get("logicalType")
+    if name == "decimal" and schema.type_name in ("bytes", "fixed"):
+        precision, scale = schema.props.get("precision"), schema.props.get("scale", 0)
+        digits = floor(log10(2) * (8 * min(schema.size, 1 << 31) - 1)) if schema.type_name == "fixed" else 1 << 31
+        if type(precision) is int and type(scale) is int and 0 <= scale <= precision and 0 < precision <= digits:
+            return ["logicalType", "precision", "scale"] if scale else ["logicalType", "precision"]
+    if not isinstance(name, str):
+        return []
+    is_fixed = schema.type_name == "fixed" and _FIXED_SIZES.get(name) == schema.size
+    return ["logicalType"] if is_fixed or _LOGICAL_TYPES.get(name) == schema.type_name else []
+
+
+def keeps_default(schema: AvroSchema, value: Any) -> bool:
+    """Avro for Java reads the default of a union as its first branch, and loses a text or a number of another one."""
+    kind = _first(schema).type_name
+    if isinstance(value, str):
+        return kind in ("string", "enum", "bytes", "fixed")
+    if type(value) in (int, float):
+        return kind in ("float", "double") or (kind in ("int", "long") and isinstance(value, int))
+    return True
+
+
+def normal_default(schema: AvroSchema, value: Any, former: Defaults | None = None) -> Any:
+    """The same value with numbers in the form of the type: 1 becomes 1.0 for a double.
+
+    With `former`, for `ParsedSchema.former_text`, a union has the branch that fits, and a float keeps its digits.
+    """
+    if former is None:
+        schema = _first(schema)
+    else:
+        schema = next((branch for branch in schema.branches if former.is_valid(branch, value)), schema)
+    if schema.type_name in ("float", "double") and type(value) in (int, float) and abs(value) < _DOUBLE_END:
+        return _as_float(value) if schema.type_name == "float" and former is None else float(value)
+    if schema.type_name == "array" and isinstance(value, list) and schema.of is not None:
+        return [normal_default(schema.of, item, former) for item in value]
+    if schema.type_name == "map" and isinstance(value, dict) and schema.of is not None:
+        return {key: normal_default(schema.of, item, former) for key, item in value.items()}
+    if schema.is_record and isinstance(value, dict):
+        fields = [schema.fields_by_name[name] for name in value if name in schema.fields_by_name]
+        fields.sort(key=lambda field: field.position)
+        return {field.name: normal_default(field.schema, value[field.name], former) for field in fields}
+    return value
+
+
+def _first(schema: AvroSchema) -> AvroSchema:
+    return schema.branches[0] if schema.branches else schema
+
+
+def _as_float(number: float) -> float:
+    """The shortest number that is the same float of 32 bits."""
+    if abs(number) > _FLOAT_MAX:
+        return float(number)
+    data = struct.pack("f", number)
+    (exact,) = struct.unpack("f", data)
+    shorter = (float(f"{exact:.{digits}g}") for digits in range(1, 10))
+    return next((item for item in shorter if abs(item) <= _FLOAT_MAX and struct.pack("f", item) == data), float(number))
