@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial, reduce
 from operator import or_
 from typing import TYPE_CHECKING, Final
@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.registry.errors import RegistryError, invalid_schema
 from klamm.registry.stored_schema import KINDS, SchemaContent, StoredSchema, subject_of
 from klamm.registry.subjects import context_of, split_subject
+from klamm.schemas.kinds import parse
 from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema, Referenced
 
 if TYPE_CHECKING:
@@ -46,14 +47,14 @@ class SchemaParser:
         return self._cached(content, subject, is_new, lambda: self._referenced(content, subject))
 
     def _cached(
-        self, content: SchemaContent, subject: str, is_new: bool, referenced: Callable[[], Iterable[Referenced]]
+        self, content: SchemaContent, subject: str, is_new: bool, referenced: Callable[[], Sequence[Referenced]]
     ) -> ParsedSchema:
         key = (content.kind, content.guid, context_of(subject), is_new)
         known = self._parsed.get(key)
         if known is not None:
             self._parsed.move_to_end(key)
             return known[0]
-        parsed = _parse(content, list(referenced()), is_new)
+        parsed = parse(content.kind, content.text, referenced(), is_new)
         self._parsed[key] = parsed, len(content.text)
         self._length += len(content.text)
         while len(self._parsed) > _CACHED_MAX or self._length > _CACHED_LENGTH_MAX:
@@ -61,7 +62,7 @@ class SchemaParser:
             self._length -= length
         return parsed
 
-    def _referenced(self, content: SchemaContent, subject: str) -> Iterable[Referenced]:
+    def _referenced(self, content: SchemaContent, subject: str) -> Sequence[Referenced]:
         """All schemas that one refers to, each after those that it refers to itself. Each is parsed at most once."""
         stored = self._in_order(content, subject)
         places = {target: place for place, target in enumerate(stored)}
@@ -107,22 +108,6 @@ class SchemaParser:
 
 def _targets(content: SchemaContent, parent: str) -> Iterator[_Target]:
     return ((reference.name, subject_of(reference, parent), reference.version) for reference in content.references)
-
-
-def _parse(content: SchemaContent, referenced: Sequence[Referenced], is_new: bool) -> ParsedSchema:
-    if content.kind == "AVRO":
-        from klamm.schemas.avro.kind import parse as parse_avro
-
-        return parse_avro(content.text, referenced, is_new)
-    if content.kind == "JSON":
-        from klamm.schemas.json_schema.kind import parse as parse_json
-
-        return parse_json(content.text, referenced, is_new)
-    if content.kind == "PROTOBUF":
-        from klamm.schemas.protobuf.kind import parse as parse_protobuf
-
-        return parse_protobuf(content.text, referenced, is_new)
-    raise InvalidSchemaError(f"this registry has no parser for {content.kind}")
 
 
 def check_kind(kind: str) -> None:

@@ -40,7 +40,6 @@ class ProtobufSchema:
 
     def __init__(self, names: Names, descriptor: str = "") -> None:
         self.names, self._descriptor = names, descriptor
-        self.proto = names
 
     @cached_property
     def text(self) -> str:
