@@ -10,7 +10,7 @@ import subprocess
 import sysconfig
 import zipfile
 from pathlib import Path
-from urllib.request import urlopen
+from urllib.request import Request, urlopen
 
 import pytest
 from packaging.requirements import Requirement
@@ -111,6 +111,25 @@ def test_tokens_key_stores_and_principal_rules(programs: Path, tmp_path: Path) -
                 context.load_cert_chain(secure / "client.pem", secure / "client.key")
                 with urlopen(f"{ready['registry']}/subjects", context=context, timeout=30) as response:
                     assert json.load(response) == []
+
+
+def test_values_by_schema(programs: Path, tmp_path: Path) -> None:
+    schemas = {
+        "avro": '{"type": "record", "name": "R", "fields": [{"name": "price", "type": {"type": "map", "values": "int"}}]}',
+        "protobuf": 'syntax = "proto3"; import "google/type/money.proto"; message M { google.type.Money price = 1; }',
+        "jsonschema": '{"properties": {"price": {"$ref": "#/definitions/any"}}, "definitions": {"any": {}}}',
+    }
+    value = {"price": {"units": 5}}
+    with trial.broker([programs / "klamm"], tmp_path / "broker", "--registry", "0", "--rest", "0") as ready:
+        for kind, schema in schemas.items():
+            body = json.dumps({"value_schema": schema, "records": [{"value": value}]}).encode()
+            address, headers = (
+                f"{ready['rest']}/topics/{kind}",
+                {"Content-Type": f"application/vnd.kafka.{kind}.v2+json"},
+            )
+            urlopen(Request(address, body, headers), timeout=30).close()
+            with urlopen(f"{address}/records", timeout=30) as response:
+                assert json.load(response)["value"] == value
 
 
 @pytest.mark.soak

@@ -152,6 +152,9 @@ def _stages(broker: Broker, files: Files, path: Path) -> Iterator[str]:
 
 def main(roots: list[str]) -> None:
     random.seed(1)
+    # The library knows wrappers by the name of their file, which klamm's pools do not keep.
+    wrapper = re.compile(r"google\.protobuf\.\w+(?<!List|Enum)Value")
+    vars(json_format)["_IsWrapperMessage"] = lambda descriptor: wrapper.fullmatch(descriptor.full_name)
     counts = Counter[tuple[str, str]]()
     with started() as broker:
         files = Files(broker, [Path(root) for root in roots])
