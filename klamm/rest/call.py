@@ -95,8 +95,11 @@ class Call:
             return int(text)
         raise RestError(404, f"{text!r} is not a number")
 
-    def body(self) -> Json:
+    def body(self) -> Work[Json]:
         """Raises RestError."""
+        return self.aside(self._body)
+
+    def _body(self) -> Json:
         text = self._text()
         if not text.strip():
             raise RestError(422, "the request must have a body: a JSON object")

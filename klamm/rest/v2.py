@@ -104,7 +104,7 @@ def append(call: Call) -> Work[Json]:
     if form is None:
         known = ", ".join(name for name in _FORMATS if name.startswith("application/vnd"))
         raise RestError(415, f"HTTP 415 Unsupported Media Type: expected {known} or application/json")
-    body = yield from call.aside(call.body)
+    body = yield from call.body()
     check_fields(body, _BODY_FIELDS)
     rows = body.get("records")
     if not isinstance(rows, list) or not rows:

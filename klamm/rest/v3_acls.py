@@ -35,7 +35,7 @@ def search(call: Call) -> Work[Json]:
 
 
 def create(call: Call) -> Work[Response]:
-    links, acl = Links(call), _parse(call.body(), _FIELDS)
+    links, acl = Links(call), _parse((yield from call.body()), _FIELDS)
     for name, value in zip(_FIELDS, acl, strict=True):
         if name in _CHOICES and value in (ANY, "MATCH"):
             raise RestError(400, f"Bad Request: {name} can be {value} only in a search")

@@ -87,7 +87,7 @@ def setting_text(value: Any) -> str | None:
 
 
 def set_config(call: Call) -> Work[Response]:
-    body = call.body()
+    body = yield from call.body()
     if "value" not in body:
         raise RestError(400, "Bad Request: value is required")
     return (yield from _alter(call, [(call.path["name"], setting_text(body["value"]))]))
@@ -99,7 +99,7 @@ def reset_config(call: Call) -> Work[Response]:
 
 def alter_configs(call: Call) -> Work[Response]:
     """Several settings: all or none."""
-    body, changes = call.body(), []
+    body, changes = (yield from call.body()), []
     for number, row in enumerate(optional(body, "data", list, "a list") or ()):
         entry = as_object(row, f"data[{number}]")
         operation, value = str(entry.get("operation") or "SET").upper(), entry.get("value")

@@ -114,7 +114,7 @@ def _described(links: Links, name: str, partition_count: int, replica_count: int
 
 
 def create_topic(call: Call) -> Work[tuple[int, Json]]:
-    links, body = Links(call), call.body()
+    links, body = Links(call), (yield from call.body())
     name = optional(body, "topic_name", str, "a text")
     if not name:
         raise RestError(400, "Bad Request: topic_name is required")
@@ -150,7 +150,7 @@ def _assignments(body: Json) -> list[tuple[int, list[int]]]:
 def update_topic(call: Call) -> Work[Json]:
     """Add partitions."""
     links, found = Links(call), existing_topic(call)
-    count = optional(call.body(), "partitions_count", int, "a number")
+    count = optional((yield from call.body()), "partitions_count", int, "a number")
     if count is None:
         raise RestError(400, "Bad Request: partitions_count is required")
     yield from call.cluster.run(operations.add_partitions(found.name, count))

@@ -115,7 +115,7 @@ def test_tokens_key_stores_and_principal_rules(programs: Path, tmp_path: Path) -
 
 def test_values_by_schema(programs: Path, tmp_path: Path) -> None:
     schemas = {
-        "avro": '{"type": "record", "name": "R", "fields": [{"name": "price", "type": {"type": "map", "values": "int"}}]}',
+        "avro": '{"type":"map", "values":{"type":"record", "name":"R", "fields":[{"name":"units", "type":"int"}]}}',
         "protobuf": 'syntax = "proto3"; import "google/type/money.proto"; message M { google.type.Money price = 1; }',
         "jsonschema": '{"properties": {"price": {"$ref": "#/definitions/any"}}, "definitions": {"any": {}}}',
     }

@@ -80,18 +80,20 @@ ROWS = {
     "PROTOBUF": 'syntax = "proto3"; message M { repeated Row all = 1; } message Row { int64 id = 1; string name = 2; }',
     "JSON": {"properties": {"all": _array({"properties": {"id": {"type": "integer"}, "name": {"type": "string"}}})}},
 }
-_WIDE = "".join(f"int64 f{number} = {number};" for number in range(2, 2000))
+_COUNTS = (3000, 30_000, 300_000)
+_FIELDS = "".join(f"int64 f{number} = {number};" for number in range(2, 2000))
+_WIDE = f'syntax = "proto3"; message M {{ repeated M all = 1; {_FIELDS} }}'
 _EITHER = _record("And", left=["null", "And", _record("Or", left=["null", "And", "Or"])])
 CASES: dict[str, tuple[str, Any, str | bytes]] = {
     # A text is sent by REST and then shown; bytes are only shown.
-    **{f"{kind}, {count:,} rows": (kind, ROWS[kind], _rows(count)) for kind in ROWS for count in (3000, 30_000, 300_000)},
+    **{f"{kind}, {count:,} rows": (kind, ROWS[kind], _rows(count)) for kind in ROWS for count in _COUNTS},
     "300,000 numbers": ("PROTOBUF", "message M { repeated int32 all = 1; }", json.dumps({"all": [1] * 300_000})),
     "2,100,000 numbers": ("AVRO", _array("int"), json.dumps([1] * 2_100_000)),
     "a wrong value in 90 unions": ("AVRO", _EITHER, '{"left":' * 90 + "1" + "}" * 90),
     "2^60 nulls": ("AVRO", _array("null"), write_varint(1 << 60) + b"\0"),
     "a million levels of Avro": ("AVRO", _record("R", next=["null", "R"]), b"\x02" * 1_000_000),
     "a million levels of JSON": ("JSON", {}, "[" * 1_000_000),
-    "500,000 empty messages": ("PROTOBUF", f'syntax = "proto3"; message M {{ repeated M all = 1; {_WIDE} }}', b"\0" + b"\x0a\0" * 500_000),
+    "500,000 empty messages": ("PROTOBUF", _WIDE, b"\0" + b"\x0a\0" * 500_000),
     "2^40 alternatives": ("JSON", {"anyOf": [_array({"$ref": "#"})] * 2}, "[" * 40 + "1" + "]" * 40),
     "a pattern that backtracks": ("JSON", {"pattern": "^(a|aa)+$"}, f'"{"a" * 100}!"'),
 }  # fmt: skip
@@ -121,7 +123,7 @@ def main() -> None:
             ThreadPoolExecutor(1) as pool,
             socket.create_connection(("127.0.0.1", broker.port)) as link,
         ):
-            work, waits_ms = _work(broker, *case), []
+            work, waits_ms = _work(broker, *case), list[float]()
             begun, outcome = time.monotonic(), pool.submit(work)
             while not waits_ms or not outcome.done():
                 asked = time.monotonic()

@@ -1,7 +1,7 @@
 """`python -m compat.features.registry.public_files ROOT...`: all .proto and .avsc files below these import roots.
 
-Each is registered with its references and filled with a value. The value goes to the REST API in the standard JSON of its
-library, is shown by the console, and is sent again from both. Every time the bytes must be those of the library.
+Each is registered with its references and filled with a value. The value goes to the REST API in the standard JSON of
+its library, is shown by the console, and is sent again from both. Every time the bytes must be those of the library.
 """
 
 from __future__ import annotations
