@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import shlex
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 import klamm.console
+from tests.console.running import Console
 
 PAGES = Path(klamm.console.__file__).parent / "pages"
 BAD = "0; $(id) `id` 'x"
@@ -31,8 +34,10 @@ pytestmark = pytest.mark.skipif(shutil.which("node") is None, reason="Node.js ex
 
 
 def result_of(program: str) -> Any:
-    command = ["node", "--no-warnings", "--input-type=module", "--eval", program]
-    return json.loads(subprocess.run(command, check=True, capture_output=True, timeout=60).stdout)
+    command = ["node", "--no-warnings", "--input-type=module"]
+    return json.loads(
+        subprocess.run(command, input=program.encode(), check=True, capture_output=True, timeout=60).stdout
+    )
 
 
 def test_values_are_quoted() -> None:
@@ -81,3 +86,92 @@ def test_fields_of_json() -> None:
         for shown, column, _ in cases
     ]
     assert called("columns.js", "page.fieldOf", calls) == [field for _, _, field in cases]
+
+
+def b64(data: bytes | None) -> dict[str, str] | None:
+    return None if data is None else {"format": "base64", "text": base64.b64encode(data).decode()}
+
+
+def stored(console: Console, topic: str) -> list[dict[str, Any]]:
+    """The records of a topic as /api/record has them, oldest first."""
+    rows = console.get("records", topic=topic, start="oldest")["records"]
+    return [console.get("record", topic=topic, partition=row["partition"], offset=row["offset"]) for row in rows]
+
+
+def registered(console: Console, subject: str, schema: object) -> int:
+    return int(console.post(f"registry/subjects/{subject}/versions", schema=json.dumps(schema))["id"])
+
+
+def test_a_record_is_sent_again_as_it_was(console: Console) -> None:
+    branches = [{"type": "record", "name": name, "fields": [{"name": "id", "type": "int"}]} for name in "AB"]
+    framing = b"\0" + registered(console, "unedited-value", branches).to_bytes(4, "big")
+    parts = [None, b"", b"a\r\nb\rc\n", b"\xef\xbb\xbf{{n}}", b'{"a":  1.10}', b"\xff\0\1", b"\0\0\0\7"]
+    parts += [framing + b"\2\x82\0", framing + b"\x09"]  # a number in a longer form than needed; invalid data
+    console.post("topics", name="unedited")
+    for part in parts:
+        headers = [["", b64(part)], ["h\n", b64(part)], ["h\n", None]]
+        console.post("records", topic="unedited", key=b64(part), value=b64(part), headers=headers)
+    originals = stored(console, "unedited")
+    again = "(record) => page.bodyOf(record.topic, page.draftOf(record))"
+    for body in called("draft.js", again, [[record] for record in originals]):
+        console.post("records", **body)
+    assert [record["raw"] for record in stored(console, "unedited")] == [record["raw"] for record in originals] * 2
+
+
+def test_an_edit_keeps_the_rest(console: Console) -> None:
+    console.post("topics", name="edited")
+    console.post("records", topic="edited", key="", value="a\r\nb", headers=[["h", b64(b"\0\0\0\1")]])
+    edit = """(record) => {
+      const draft = page.draftOf(record);
+      draft.value.text += "\\nc";
+      draft.headers[0].text += " 02";
+      return page.bodyOf(record.topic, draft);
+    }"""
+    (body,) = called("draft.js", edit, [stored(console, "edited")])
+    expected = console.post("records/encode", topic="edited", key="", value="a\r\nb\r\nc")
+    assert console.post("records/encode", **body) == expected | {"headers": [["h", "AAAAAQI="]]}
+
+
+@pytest.mark.skipif(not (shutil.which("curl") and shutil.which("bash")), reason="the commands are for a shell")
+def test_each_command_to_copy_makes_the_same_record(console: Console) -> None:
+    def text(value: str, kind: str = "text") -> dict[str, str]:
+        return {"format": kind, "text": value}
+
+    schema = {"type": "record", "name": "R", "fields": [{"name": "id", "type": "long"}]}
+    with_schema = text('{"id": 7}', "schema") | {"schema": registered(console, "copied-value", schema)}
+    cases: list[tuple[dict[str, Any], int]] = [
+        ({"key": text("é " + BAD), "value": text('-n \\n "|%s" 😀')}, 3),
+        ({"key": text("7", "long"), "value": None}, 2),
+        ({"key": text("a|b"), "value": text("b")}, 2),
+        ({"key": text("k"), "value": text("a\r\n" * 50_000)}, 2),
+        ({"value": with_schema, "partition": 5, "headers": [['é"', None], ["b", b64(bytes(range(256)))]]}, 2),
+        ({"key": text("k"), "value": text("same"), "copies": 2}, 2),
+        ({"key": text("k"), "value": text("{{n}}"), "copies": 2}, 1),
+    ]
+    empty = {"key": None, "headers": [], "partition": None, "copies": 1}
+    bodies = [empty | fields | {"topic": f"copied-{index}"} for index, (fields, _) in enumerate(cases)]
+    for body in bodies:
+        console.post("topics", name=body["topic"], partitions=7)
+    cluster = console.get("cluster")
+    calls = [[cluster, body, console.post("records/encode", **body)] for body in bodies]
+    offers = called("snippets.js", "page.forProducing", calls, f"{console.root}/console/topic")
+    assert [len(offer) for offer in offers] == [count for _, count in cases]
+    tool = f'kafka-console-producer.sh() {{ {shlex.quote(sys.executable)} -m klamm kafka-console-producer "$@"; }}\n'
+    for body, offer in zip(bodies, offers, strict=True):
+        console.post("records", **body)
+        expected = [(record["partition"], record["raw"]) for record in stored(console, body["topic"])]
+        for name, snippet in offer:
+            command, program = ([sys.executable], snippet) if name == "Python" else (["bash"], tool + snippet)
+            subprocess.run(command, input=program.encode(), check=True, capture_output=True, timeout=60)
+        found = [(record["partition"], record["raw"]) for record in stored(console, body["topic"])]
+        assert found == expected * (1 + len(offer)), body["topic"]
+
+
+def test_a_rebalance_without_an_assignment_has_an_outcome() -> None:
+    steps = ["join a", "rebalance", "join b", "rebalance", "assign", "leave a", "rebalance", "leave b", "rebalance"]
+    events = [
+        {"group": "g", "time": 1 + 100 * index, "kind": step.split()[0], "member": step[-1], "holders": []}
+        for index, step in enumerate(steps)
+    ]
+    newest = "(events) => page.rebalancesOf(events)[0].outcome"
+    assert called("rebalances.js", newest, [[events[:7]], [events]]) == ["?", "no members are left"]

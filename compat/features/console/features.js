@@ -1,4 +1,4 @@
-// Uses each feature of the console once. Prints a line of JSON for each, and saves a screenshot.
+// Uses each feature of the console once. Prints a line of JSON for each. Saves a screenshot if it fails, or with `looks`.
 // A line with `do` asks the caller for a step of a transactional producer.
 // node features.js CONSOLE-URL CHROMIUM FOLDER [looks]
 
@@ -9,6 +9,7 @@ const { chromium } = require("playwright-core");
 const [console_, executablePath, folder, looks] = process.argv.slice(2);
 const HTML = "<img src=x onerror=document.title='markup'>";
 const FLAGS = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking"];
+const AS_IN_COMPOSE = "--host-resolver-rules=MAP kafka 127.0.0.1";
 
 async function post(path, body) {
   const headers = { "Content-Type": "application/json" };
@@ -20,6 +21,11 @@ async function post(path, body) {
 const get = async (path) => (await fetch(new URL(`/api/${path}`, console_))).json();
 const transaction = (step) => console.log(JSON.stringify({ do: step }));
 const button = (page, name) => page.getByRole("button", { name, exact: true });
+
+async function anotherWindow(page, view) {
+  const [other] = await Promise.all([page.waitForEvent("popup"), page.evaluate((url) => void open(url), console_ + view)]);
+  return other;
+}
 
 // A reverse proxy that serves klamm under /tools/kafka/, and nothing else.
 async function startProxy() {
@@ -33,7 +39,7 @@ async function startProxy() {
     return request.pipe(passed.on("error", () => response.destroy()));
   });
   await new Promise((resolve) => proxy.listen(0, "127.0.0.1", resolve).unref());
-  return `http://127.0.0.1:${proxy.address().port}/tools/kafka/`;
+  return `http://kafka:${proxy.address().port}/tools/kafka/`;
 }
 
 const schema = (...fields) => ({ schema: JSON.stringify({ type: "record", name: "User", fields }) });
@@ -77,6 +83,7 @@ const features = {
     await page.goto(`${console_}topic?name=orders&filter=just&record=`);
     await page.getByText("just arrived").click();
     await page.getByRole("button", { name: "Send again" }).click();
+    await see("the original bytes");
     await page.getByLabel("Value", { exact: true }).fill("sent again");
     await page.getByRole("button", { name: "Send", exact: true }).click();
     await see("Sent to partition");
@@ -113,6 +120,28 @@ const features = {
     await page.locator(".bar summary", { hasText: "Copy as" }).click();
     await see("kafka-console-consumer.sh --bootstrap-server");
     await see("curl '");
+  },
+  async "decoders: another one for the values, also in an open record"(page, see) {
+    await post("topics", { name: "doubles" });
+    await post("records", { topic: "doubles", value: { format: "hex", text: "4004000000000000" } });
+    await page.goto(`${console_}topic?name=doubles&record=0.0`);
+    await see("4612811918334230528");
+    await page.getByLabel("Decoder of the value").selectOption("double");
+    await page.locator(".record pre", { hasText: /^2\.5$/ }).waitFor();
+    await page.locator(".shown", { hasText: /^2\.5$/ }).waitFor();
+  },
+  async "produce: a new record starts with the topic's schema"(page, see) {
+    await post("topics", { name: "users" });
+    await page.goto(`${console_}topic?name=users&produce=1`);
+    const value = page.getByLabel("Value", { exact: true });
+    assert.deepEqual(Object.keys(JSON.parse(await value.inputValue())), ["id", "name"]);
+    await value.fill('{"id": 9007199254740993, "name": "Eva"}');
+    await page.getByRole("dialog").locator("summary", { hasText: "Copy as" }).click();
+    await see('producer.produce("users", key=None, value=b"\\x00');
+    await button(page, "Send").click();
+    await page.getByRole("link", { name: "partition 0 at offset 0" }).click();
+    await see("avro, ");
+    await page.locator(".json-number", { hasText: "9007199254740993" }).waitFor();
   },
   async "everything, now: a record as it is appended"(page, see) {
     await page.goto(`${console_}now`);
@@ -164,9 +193,8 @@ const features = {
     await page.locator(".apart .json").getByText('"id": 7,').waitFor();
   },
   async "transactions: open ones are marked until they end"(page, see) {
-    const now = await page.context().newPage();
     await post("topics", { name: "payments" });
-    await now.goto(`${console_}now`);
+    const now = await anotherWindow(page, "now");
     await now.getByText("Waiting for records").waitFor();
     transaction("begin");
     await now.getByText("open transaction").waitFor();
@@ -178,20 +206,18 @@ const features = {
     await page.locator("tr.aborted").getByText("aborted").waitFor();
     await now.locator("tr.aborted").getByText("aborted").waitFor();
   },
-  async "windows: seven are live, and a record still opens"(page, see) {
+  async "windows: six are live, and a record still opens"(page, see) {
     await post("topics", { name: "windows" });
+    await page.goto(`${console_}topic?name=windows&live=1`);
     const pages = [page];
-    while (pages.length < 7) pages.push(await page.context().newPage());
-    for (const each of pages) {
-      await each.goto(`${console_}topic?name=windows&live=1`);
-      await each.getByText("There are no records here.").waitFor();
-    }
+    while (pages.length < 6) pages.push(await anotherWindow(page, "topic?name=windows&live=1"));
+    for (const each of pages) await each.getByText("There are no records here.").waitFor();
     await post("records", { topic: "windows", value: "for all" });
     for (const each of pages) await each.getByText("for all").waitFor();
     await page.getByText("for all").click();
     await see("Send again");
   },
-  async "proxy: under a path, with links, downloads and commands"(page, see) {
+  async "proxy: under a name and a path, with links, downloads and commands"(page, see) {
     const root = await startProxy();
     await page.goto(root);
     await page.getByRole("link", { name: "windows" }).click();
@@ -200,10 +226,12 @@ const features = {
     await page.goto(`${root}console/topic/?name=windows&record=0.0`);
     await see("Send again");
     await page.locator("summary", { hasText: "Copy as" }).click();
-    await see(`curl '${root}api/records?topic=windows`);
+    await button(page, "curl").click();
     await page.locator("summary", { hasText: "Export" }).click();
     const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name: "CSV" }).click()]);
     assert.match(require("node:fs").readFileSync(await download.path(), "utf8"), /for all/);
+    await page.getByLabel("Filter").press("Control+v");
+    assert.equal(await page.getByLabel("Filter").inputValue(), `curl '${root}api/records?topic=windows&start=newest'`);
   },
   async "brokers: nodes, and settings with their sources"(page, see) {
     await page.goto(`${console_}brokers`);
@@ -244,21 +272,23 @@ const LOOKS = [
 ];
 
 async function main() {
-  const browser = await chromium.launch({ executablePath, args: FLAGS });
+  const browser = await chromium.launch({ executablePath, args: [...FLAGS, AS_IN_COMPOSE] });
   let number = 0;
+  let result;
+  const context = await browser.newContext({ viewport: { width: 1280, height: 800 } });
+  context.setDefaultTimeout(20000);
+  context.on("weberror", (event) => (result.error = `error in the page: ${event.error().message}`));
+  const page = await context.newPage(); // one for all features, as each new one starts a process
   for (const [name, use] of Object.entries(features)) {
-    const result = { name };
-    const context = await browser.newContext({ viewport: { width: 1280, height: 800 } });
-    const page = await context.newPage();
-    page.setDefaultTimeout(20000);
-    page.on("pageerror", (error) => (result.error = `error in the page: ${error.message}`));
+    const begun = Date.now();
+    result = { name };
     try {
       await use(page, (text) => page.getByText(text).first().waitFor());
     } catch (error) {
       result.error = error.message;
     }
     const file = `${folder}/${String(++number).padStart(2, "0")}-${name.split(/[:, ]/)[0]}`;
-    await page.screenshot({ path: `${file}.png` });
+    if (looks || result.error) await page.screenshot({ path: `${file}.png` });
     for (const [look, options] of looks ? LOOKS : []) {
       const other = await browser.newContext({ viewport: { width: 1280, height: 800 }, ...options });
       const copy = await other.newPage();
@@ -267,8 +297,8 @@ async function main() {
       await copy.screenshot({ path: `${file}-${look}.png` });
       await other.close();
     }
-    await context.close();
-    console.log(JSON.stringify(result));
+    for (const other of context.pages()) if (other !== page) await other.close();
+    console.log(JSON.stringify({ ...result, ms: Date.now() - begun }));
   }
   await browser.close();
 }

@@ -27,14 +27,14 @@ from klamm.testing.wire import WireClient
 
 HERE = Path(__file__).resolve().parent
 SCREENSHOTS = "KLAMM_SCREENSHOTS"
-"""A folder for the screenshots, then also in dark colours and in a narrow window."""
+"""A folder for screenshots of each feature, also in dark colours and in a narrow window."""
 
 
 @contextmanager
 def console(directory: Path) -> Iterator[dict[str, Any]]:
     ready = directory / "ready.json"
     command = [sys.executable, "-m", "klamm", "start", "--memory", "--port", "0", "--ready-file", str(ready)]
-    command += ["--console", "0", "--registry", "0"]
+    command += ["--console", "0", "--registry", "0", "--http-host", "kafka"]
     for setting in (f"authorizer.class.name={STANDARD_AUTHORIZER}", "super.users=User:ANONYMOUS", "broker.rack=east"):
         command += ["--override", setting]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
@@ -102,6 +102,8 @@ def test_features(tmp_path: Path) -> None:
                     transact(producer, line["do"])
                 else:
                     results.append(line)
+        producer.close()
+    print(*results, sep="\n")
     assert browser.returncode == 0
     assert [result for result in results if "error" in result] == []
-    assert len(results) == 21
+    assert len(results) == 23

@@ -73,7 +73,7 @@ const Row = ({ acl, onDelete }) => html`<tr>
   <td>${words(acl.operation)}</td>
   <td class="name"><span class="dim">${words(acl.resource_type)}</span> ${acl.name}
     ${acl.pattern_type === "PREFIXED" ? html`<span class="tag">prefix</span>` : acl.name === "*" && html`<span class="tag">all</span>`}</td>
-  <td>${acl.host === "*" ? html`<span class="dim">any</span>` : acl.host}</td>
+  <td>${acl.host === "*" ? html`<span class="dim">any host</span>` : acl.host}</td>
   <td class="number"><${Danger} question="Delete it?" onClick=${onDelete}>Delete<//></td>
 </tr>`;
 

@@ -33,7 +33,7 @@ export function NowPage({ parameters }) {
       </div>
     </header>
     <div class="bar">
-      <${Search} wide value=${filter} label="Filter" placeholder="Filter records: words, key:42, value.customer.id=7"
+      <${Search} wide value=${filter} label="Filter" placeholder="Filter: words, key:42, value.total>100"
         onChange=${(text) => set({ filter: text })} />
       <${Check} value=${Boolean(internal)} onChange=${(on) => set({ internal: on ? 1 : null })}>internal topics<//>
     </div>

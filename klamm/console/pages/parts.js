@@ -20,6 +20,11 @@ export const Ago = ({ ms }) => html`<time title=${exactTime(ms)}>${ms == null ? 
 
 export const Problem = ({ text }) => (text ? html`<p class="problem" role="alert">${text}</p>` : null);
 
+const NAMED_KINDS = ["bytes", "base64", "short", "int", "long", "float", "double"];
+
+// A number or bytes can look like a text, so they have the name of their kind.
+export const Kind = ({ kind }) => (NAMED_KINDS.includes(kind) ? html`<span class="kind">${kind}</span>` : null);
+
 export const Empty = ({ children }) => html`<p class="empty">${children}</p>`;
 
 // A text field that reports its value when the user pauses or presses Enter.
@@ -132,6 +137,7 @@ export function Dialog({ title, onClose, children }) {
   useEffect(() => {
     const first = element.current.querySelector("form [autofocus]") || element.current.querySelector("form input, form textarea");
     if (first && !hasFocus.current) {
+      if (first.tagName === "TEXTAREA") first.setSelectionRange(0, 0);
       first.focus();
       hasFocus.current = true;
     }

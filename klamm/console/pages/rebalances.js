@@ -23,16 +23,24 @@ const CAUSES = ["join", "leave", "remove"];
 const CAUSE_MS = 1000;
 
 // Events in order become rebalances, each with what caused it and what followed.
-function rebalancesOf(events) {
+export function rebalancesOf(events) {
   const found = [];
   const open = new Map();
   const loose = new Map();
+  const members = new Map();
   for (const event of events) {
     let current = open.get(event.group);
     const causes = loose.get(event.group) || [];
+    const present = members.get(event.group) || members.set(event.group, new Set()).get(event.group);
+    if (event.kind === "join") present.add(event.member);
+    else if (CAUSES.includes(event.kind)) present.delete(event.member);
     if (event.kind === "rebalance") {
+      if (current) current.outcome ||= "followed by the next one";
       const recent = causes.filter((cause) => event.time - cause.time <= CAUSE_MS);
       current = { group: event.group, start: event.time, reason: event.text, holders: event.holders, events: recent, epoch: event.epoch };
+      const leaving = recent.filter((cause) => cause.kind !== "join").map((cause) => cause.member);
+      const isEmpty = leaving.length > 0 && !present.size && event.holders.every(({ member }) => leaving.includes(member));
+      if (isEmpty) current.outcome = "no members are left";
       found.push(current);
       open.set(event.group, current);
       loose.set(event.group, []);
@@ -40,7 +48,7 @@ function rebalancesOf(events) {
     }
     if (CAUSES.includes(event.kind)) loose.set(event.group, [...causes, event]);
     if (!current) continue;
-    if (current.end && CAUSES.includes(event.kind)) continue; // it may cause the next one
+    if ((current.end || current.outcome) && CAUSES.includes(event.kind)) continue; // it may cause the next one
     current.events.push(event);
     if (event.kind === "generation") current.epoch = event.epoch;
     if (event.kind === "assign") current.end = event.time;
@@ -59,7 +67,7 @@ export function Rebalances({ group }) {
 }
 
 function Rebalance({ rebalance, isNamed }) {
-  const { group, start, end, reason, events, holders, epoch } = rebalance;
+  const { group, start, end, reason, events, holders, epoch, outcome } = rebalance;
   const last = Math.max(end || start, ...events.map((event) => event.time));
   const span = Math.max(last - start, 1);
   const causes = events.filter((event) => CAUSES.includes(event.kind) && event.time <= start);
@@ -68,7 +76,7 @@ function Rebalance({ rebalance, isNamed }) {
       ${isNamed && html` <${Link} to=${address("group", { id: group, tab: "rebalances" })}>${group}<//>`}
       ${" "}<span title=${reason}>${causes.length ? causes.map(eventText).join(", ") : reason}</span></h2>
     <p class="facts">
-      <span>${end ? `took ${duration(end - start)}` : html`<span class="state busy">not complete</span>`}</span>
+      <span>${end ? `took ${duration(end - start)}` : outcome || html`<span class="state busy">not complete</span>`}</span>
       ${epoch >= 0 && html`<span>generation ${epoch}</span>`}
     </p>
     <table class="steps"><tbody>${events.map((event) => html`<tr>

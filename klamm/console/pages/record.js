@@ -3,7 +3,7 @@
 import { address, api, change, useLoaded } from "./api.js";
 import { exactTime, hexDump, size } from "./format.js";
 import { isJson } from "./json.js";
-import { Copy, Link, Problem } from "./parts.js";
+import { Copy, Kind, Link, Problem } from "./parts.js";
 import { Mark, MARKS, useTransactions } from "./transactions.js";
 import { Long, Tree } from "./tree.js";
 import { html, useMemo, useState } from "./vendor/preact-htm.js";
@@ -38,7 +38,7 @@ export function Detail({ id, parameters }) {
       <h3>Headers</h3>
       <table class="pairs"><tbody>${record.headers.map(([name, value], index) => html`<tr>
         <th>${name}</th>
-        <td>${value === null ? html`<span class="null">null</span>` : isRaw ? html`<${Dump} raw=${record.raw.headers[index][1]} />` : value}</td>
+        <td>${value !== null && !isRaw && html`<${Kind} kind=${record.header_kinds?.[index]} />`}${value === null ? html`<span class="null">null</span>` : isRaw ? html`<${Dump} raw=${record.raw.headers[index][1]} />` : value}</td>
       </tr>`)}</tbody></table>
     </section>`}
   </div>`;

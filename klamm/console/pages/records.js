@@ -3,7 +3,7 @@
 import { api, change, reasonOf, stream, url } from "./api.js";
 import { Columns, columnsOf, columnsText, Field } from "./columns.js";
 import { isUtc, number, plural } from "./format.js";
-import { Check, CopyAs, Empty, Menu, Problem, Search, Select, Time } from "./parts.js";
+import { Check, CopyAs, Empty, Kind, Menu, Problem, Search, Select, Time } from "./parts.js";
 import { FORMATS } from "./produce.js";
 import { Detail } from "./record.js";
 import { forRecords } from "./snippets.js";
@@ -20,7 +20,7 @@ const STARTS = [
 const DECODERS = [["auto", "auto"], ...FORMATS.filter(([format]) => format !== "null")];
 const AGAIN_MS = 2000;
 
-// Reads records until all or enough are found. With `follow` new ones are added, and a lost stream begins again.
+// Reads records until all or enough are found. With `follow` new ones are added, and the stream begins again if it is lost or its topic is recreated.
 function useRecords(path, isFollowing) {
   const [state, setState] = useState({ rows: [], isReading: true });
   const [round, setRound] = useState(0);
@@ -28,13 +28,14 @@ function useRecords(path, isFollowing) {
   useEffect(() => {
     const current = (abort.current = new AbortController());
     let timer = 0;
+    let isRefused = false;
     setState({ rows: [], isReading: true });
     const update = (changes) => current.signal.aborted || setState((before) => ({ ...before, ...changes(before) }));
     const events = {
       progress: (value) => update(() => ({ progress: value })),
       rows: (rows) => update((before) => ({ rows: [...before.rows, ...rows] })),
       done: ({ complete }) => update(() => ({ isReading: false, isComplete: complete })),
-      error: ({ error }) => update(() => ({ problem: error })),
+      error: ({ error }) => ((isRefused = true), update(() => ({ problem: error }))),
       new: ({ rows, skipped }) =>
         update((before) => ({
           rows: [...rows.reverse().map((row) => ({ ...row, isNew: true })), ...before.rows].slice(0, SHOWN_MAX),
@@ -42,11 +43,11 @@ function useRecords(path, isFollowing) {
         })),
     };
     stream(path, (name, value) => events[name] && events[name](value), current.signal)
-      .catch((error) => {
-        update(() => ({ problem: reasonOf(error) }));
-        if (isFollowing && !current.signal.aborted) timer = setTimeout(() => setRound(round + 1), AGAIN_MS);
-      })
-      .finally(() => update(() => ({ isReading: false })));
+      .catch((error) => update(() => ({ problem: reasonOf(error) })))
+      .finally(() => {
+        update(() => ({ isReading: false }));
+        if (isFollowing && !isRefused && !current.signal.aborted) timer = setTimeout(() => setRound(round + 1), AGAIN_MS);
+      });
     return () => (clearTimeout(timer), current.abort());
   }, [path, round]);
   const stop = () => {
@@ -111,7 +112,7 @@ function Table({ rows, columns, parameters }) {
     const id = event.target.closest("tr").dataset.record;
     if (id && !String(getSelection())) change("topic", parameters, { record: id === parameters.record ? null : id });
   };
-  return html`<div class="scroll"><table class=${columns.length ? "records with-fields" : "records"}>
+  return html`<div class="scroll"><table class="records">
     <thead><tr>
       <th>Time</th><th class="number">Partition</th><th class="number">Offset</th>${heading("Key", "key_decoder")}
       ${columns.map((name) => html`<th class="field" title=${name}>${name.replace(/^value\./, "")}</th>`)}
@@ -143,14 +144,12 @@ function Row({ row, state, columns, openIn }) {
     ${openIn && html`<tr class="detail"><td colspan=${5 + columns.length}><${Detail} id=${id} parameters=${openIn} /></td></tr>`}`;
 }
 
-// A number or bytes can look like a text, so they have the name of their kind.
-const NAMED_KINDS = { bytes: "hex", base64: "base64", short: "short", int: "int", long: "long", float: "float", double: "double" };
 const LINE_CHARACTERS = 600;
 
 export function Part({ part: { kind, text, problem } }) {
   if (kind === "null") return html`<span class="null">null</span>`;
   return html`${problem && html`<span class="tag mark bad" title=${problem}>not decoded</span>`}
-    ${NAMED_KINDS[kind] && html`<span class="kind">${NAMED_KINDS[kind]}</span>`}
+    <${Kind} kind=${kind} />
     ${text ? html`<span class="shown">${text.slice(0, LINE_CHARACTERS)}</span>` : html`<span class="null">empty</span>`}`;
 }
 

@@ -3,7 +3,7 @@
 import { api, get } from "./api.js";
 import { html, useEffect, useRef, useState } from "./vendor/preact-htm.js";
 
-const EVERY_MS = 1500;
+const EVERY_MS = 1000;
 const OFFSETS_MAX = 300;
 
 export const MARKS = {
