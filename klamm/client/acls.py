@@ -20,6 +20,7 @@ OPERATIONS: Final = (
 )  # fmt: skip
 PERMISSIONS: Final = ("UNKNOWN", ANY, "DENY", "ALLOW")
 """The names, by their codes."""
+_ACLS_PER_STEP: Final = 500
 
 
 class Acl(NamedTuple):
@@ -52,11 +53,15 @@ def create_acls(acls: Iterable[Acl]) -> Operation[None]:
 
 def list_acls(filters: Iterable[Acl]) -> Operation[list[Acl]]:
     """The ACLs that match one of the filters, sorted."""
-    acls = set()
+    acls: dict[Acl, None] = {}  # in the broker's order, which is quicker to sort than that of a set
     for one in filters:
         response = yield Send(ANY_BROKER, DescribeAclsRequest(**_filter(one)))
         check(response)
-        acls |= {_acl(resource, entry) for resource in response.resources for entry in resource.acls}
+        for resource in response.resources:
+            for entry in resource.acls:
+                acls[_acl(resource, entry)] = None
+                if not len(acls) % _ACLS_PER_STEP:
+                    yield
     return sorted(acls)
 
 
