@@ -47,6 +47,7 @@ def test_only_spaces_between_tokens_are_removed():
         ({"type": "string", "format": "date"}, '"not a date"', "1", "not of type"),
         # Schemas that c932d5b has stored
         ({"properties": {"a": {"type": "object", "required": True}}}, '{"a":{}}', '{"a":1}', "not of type"),
+        ({"properties": {"a": {"type": "any"}, "b": 5}, "type": "object"}, '{"a":1,"b":1}', "1", "not of type"),
     ],
 )  # fmt: skip
 def test_a_value_is_checked(schema, valid, invalid, reason):

@@ -16,6 +16,7 @@ from typing import Any, Final
 
 import regex
 from jsonschema import Draft7Validator, ValidationError, validators
+from jsonschema.exceptions import UnknownType
 from referencing import Registry, Resource
 from referencing.exceptions import NoSuchResource, Unresolvable
 from referencing.jsonschema import specification_with
@@ -37,6 +38,8 @@ _REPEATS_MAX: Final = 20_000
 """`regex` makes a copy of an expression for each repetition that it needs."""
 _MAY_BACKTRACK: Final = re.compile(r"\)[*+{]|(?:[*+{][^*+{]*+){3}")
 _DIGITS_MAX: Final = 1000
+_MISPLACED: Final = (TypeError, AttributeError, UnknownType)
+"""What the libraries raise for a keyword that is wrong in this draft. Imported schemas can have such."""
 
 
 class JsonSchemaCodec:
@@ -55,8 +58,13 @@ class JsonSchemaCodec:
         resources = {name: specification.create_resource(_prepared(other, ignored)) for name, other in others.items()}
         registry: Registry[Any] = Registry(retrieve=partial(_retrieve, resources))  # type: ignore[call-arg]
         self._root = specification.create_resource(_prepared(tree, ignored))
-        self._registry = registry.with_resources([*resources.items(), (self._root.id() or "", self._root)]).crawl()
-        self._validator = _counting(draft)(self._root.contents, registry=self._registry)
+        try:
+            self._registry = registry.with_resources([*resources.items(), (self._root.id() or "", self._root)])
+            with suppress(*_MISPLACED):
+                self._registry = self._registry.crawl()  # once, and not for each value
+            self._validator = _counting(draft)(self._root.contents, registry=self._registry)
+        except _MISPLACED:
+            raise ValueError("it must be an object or a boolean, and its id a text") from None
 
     def read(self, data: bytes, *, is_readable: bool) -> Any:
         spend(len(data) // 8)
@@ -79,7 +87,7 @@ class JsonSchemaCodec:
     def example(self) -> Any:
         try:
             return example(self._root.contents, self._registry.resolver_with_root(self._root))
-        except (Unresolvable, TypeError, AttributeError, ArithmeticError) as error:
+        except (Unresolvable, ArithmeticError, *_MISPLACED) as error:
             raise ValueError(f"the schema is not valid: {error}") from None
 
 
@@ -158,7 +166,7 @@ def _counted(
     enter(_KEYWORD_LEVELS)
     try:
         return list(islice(check(validator, wanted, value, schema) or (), 1))
-    except (TypeError, AttributeError):  # a keyword of another draft, in a schema that was imported
+    except _MISPLACED:
         return []
     finally:
         leave()
