@@ -103,7 +103,15 @@ def _header_contains(name: str | None, wanted: str) -> Test:
 
 def _anywhere(wanted: str) -> Test:
     in_key, in_value, in_header = _part_contains(0, wanted), _part_contains(1, wanted), _header_contains(None, wanted)
-    return lambda each: in_value(each) or in_key(each) or (bool(each.record.headers) and in_header(each))
+    raw, is_ascii = wanted.lower().encode("utf-8", "replace"), wanted.isascii()
+
+    def test(candidate: ShownRecord) -> bool:
+        _, _, key, value, headers, _ = candidate.record
+        if is_ascii and not headers and candidate.is_literal(1) and candidate.is_literal(0):  # most records
+            return raw in (value or b"").lower() or raw in (key or b"").lower()
+        return in_value(candidate) or in_key(candidate) or in_header(candidate)
+
+    return test
 
 
 def _field(path: str, op: str, wanted: str) -> Test:

@@ -25,11 +25,11 @@ class Budget:
     """For the values of one request, or for one record. `size`: their bytes."""
 
     def __init__(self, size: int) -> None:
-        self._left = ITEMS_FREE + ITEMS_PER_BYTE * size
+        self.left = ITEMS_FREE + ITEMS_PER_BYTE * size
 
     def run(self, work: Callable[[], R], most: int = ITEMS_MAX) -> R:
         """Convert one value. Only `work` may call `spend` and `enter`. Raises ValueError."""
-        meter = _Meter(min(self._left, most))
+        meter = _Meter(min(self.left, most))
         token = _meter.set(meter)
         try:
             return work()
@@ -37,7 +37,7 @@ class Budget:
             raise ValueError("the value or its schema is nested too deeply") from None
         finally:
             _meter.reset(token)
-            self._left -= min(meter.spent, meter.limit)
+            self.left -= min(meter.spent, meter.limit)
 
 
 class _Meter:

@@ -17,7 +17,7 @@ _AT_ONCE_MAX: Final = 400_000
 """The C scanner takes up to 10 ms for a text of this length."""
 _DIGITS_MAX: Final = 4000
 """Python refuses to convert much longer integers."""
-_BETWEEN_TOKENS: Final = re.compile(r'("[^"\\]*+(?:\\.[^"\\]*+)*+")|[ \t\r\n]+')
+_TOKENS: Final = re.compile(r'(?:"[^"\\]*+(?:\\.[^"\\]*+)*+"|[^" \t\r\n]++){1,100}+')
 
 
 class Number(float):
@@ -97,7 +97,7 @@ def is_json(text: str) -> bool:
 
 def without_spaces(text: str) -> str:
     """The tokens of valid JSON, on one line."""
-    return _BETWEEN_TOKENS.sub(lambda match: match[1] or "", text)
+    return "".join(_TOKENS.findall(text) if len(text) < 50_000 else [match[0] for match in _TOKENS.finditer(text)])
 
 
 def write_exact(value: Any, space: str = "") -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 from urllib.parse import quote
 from uuid import UUID
@@ -34,6 +35,7 @@ SMALL_BYTES: Final = 16384
 """Larger values are converted on a thread."""
 _QUICK_ITEMS: Final = 1000
 """So are those that turn out to have more items: these take about 3 ms."""
+_STEP_ITEMS: Final = 100
 _PREFIX_BYTES: Final = {0: 5, 1: 17}
 _CACHED_MAX: Final = 500
 _CACHED_LENGTH_MAX: Final = 4_000_000
@@ -84,7 +86,7 @@ class Form(NamedTuple):
 
 def naming_header(part: str, headers: Headers) -> bytes | None:
     """The header that names the schema of the `key` or the `value`."""
-    return next((data for name, data in reversed([*headers]) if name == f"__{part}_schema_id"), None)
+    return dict(headers).get(f"__{part}_schema_id") if headers else None
 
 
 class Schemas:
@@ -99,6 +101,7 @@ class Schemas:
         """Codecs, or why there are none. Shared with the fresh ones."""
         self._responses: dict[tuple[str, bytes], tuple[int, Any]] = {}
         self._found: dict[tuple[int, str], Schema] = {}
+        self._step_items = 0
 
     @property
     def has_registry(self) -> bool:
@@ -202,13 +205,20 @@ class Schemas:
 
         The work may be done twice. Raises ValueError.
         """
-        left = budget or Budget(size)
-        if self._runtime is not None and size <= SMALL_BYTES:
-            with suppress(TooMuchWorkError):
-                result = left.run(work, _QUICK_ITEMS)
-                yield
-                return result
-        return (yield from self.aside(lambda: left.run(work)))
+        budget = budget or Budget(size)
+        if self._runtime is None or size > SMALL_BYTES:
+            return (yield from self.aside(partial(budget.run, work)))
+        if self._step_items >= _STEP_ITEMS:
+            self._step_items = 0
+            yield
+        before = budget.left
+        try:
+            return budget.run(work, _QUICK_ITEMS)
+        except TooMuchWorkError:
+            pass
+        finally:
+            self._step_items += before - budget.left + size // 16
+        return (yield from self.aside(partial(budget.run, work)))
 
     def aside(self, work: Callable[[], R], size: int = SMALL_BYTES + 1) -> Work[R]:
         """Do work on a thread, unless it is for a small input."""

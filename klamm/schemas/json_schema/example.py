@@ -56,7 +56,7 @@ def _of_type(schema: dict[str, Any], resolver: Any, level: int) -> Any:
     if kind == "object":
         properties, required = schema.get("properties", {}), schema.get("required")
         names = [*(properties if level < _LEVELS else ()), *(required if isinstance(required, list) else ())]
-        return {name: example(properties.get(name), resolver, level + 1) for name in dict.fromkeys(names)}
+        return {name: example(properties.get(name), resolver, level + 1) for name in dict.fromkeys(map(str, names))}
     if kind == "array":
         items = schema.get("prefixItems", schema.get("items"))
         if isinstance(items, list):
