@@ -130,7 +130,7 @@ class ConsoleApi:
                 return refusal
             if request.method == "POST":
                 operation = self._polling.get(path) or partial(self._change, self._changes[path])
-                return self._steps.begin(self._run(operation, body_of(request)))
+                return self._steps.begin(self._run(partial(self._with_body, operation), Parameters({}, request)))
             if path in self._streams:
                 write = self._streams[path]
                 return streamed(self._steps, lambda stream: write(stream, request))
@@ -160,6 +160,11 @@ class ConsoleApi:
         except UnicodeEncodeError:  # JSON can have half of a surrogate pair
             return error_response(400, "the request has a text that is not valid Unicode")
         return Response(200, (yield from json_body(value)), JSON_TYPE, [("Cache-Control", "no-store")])
+
+    def _with_body(self, operation: Operation, parameters: Parameters) -> Work[Any]:
+        request = parameters.request
+        body = yield from self._schemas.aside(partial(body_of, request), len(request.body))
+        return (yield from _executed(operation, body))
 
     def _change(self, operation: Operation, parameters: Parameters) -> Work[Any]:
         try:

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from klamm.console.errors import ConsoleError
+from klamm.schemas.exact_json import read_exact
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -70,8 +71,8 @@ def query_of(request: Request) -> Parameters:
 def body_of(request: Request) -> Parameters:
     """The JSON object in a request."""
     try:
-        value = json.loads(request.body)
-    except (ValueError, RecursionError) as error:
+        value = read_exact(request.body.decode(json.detect_encoding(request.body)))
+    except ValueError as error:
         raise ConsoleError(400, f"the body is not JSON: {error}") from None
     if not isinstance(value, dict):
         raise ConsoleError(400, "the body must be a JSON object")
