@@ -12,7 +12,6 @@ import json
 import logging
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.client.record_json import as_json
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.records import Record
 from klamm.control.table import CONTROLS, call, describe
@@ -22,6 +21,7 @@ from klamm.http.server import HttpServer
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Work, waited
+from klamm.schemas.record_json import as_json
 from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listener_settings import ListenerSettings

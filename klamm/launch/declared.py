@@ -9,10 +9,10 @@ import tomllib
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.client.record_json import from_object
 from klamm.control.seeding import Seed
 from klamm.control.topics import NewTopic
 from klamm.launch.spec import setting_texts
+from klamm.schemas.record_json import from_object
 from klamm.server.config.environment import CREATE_TOPICS
 from klamm.system.text_files import decode_text
 

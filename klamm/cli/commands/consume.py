@@ -19,7 +19,7 @@ from klamm.client.blocking import Client
 from klamm.client.consumer import Consumer
 from klamm.client.offsets import Position
 from klamm.client.reading import Consumed
-from klamm.client.record_json import to_json
+from klamm.schemas.record_json import to_json
 
 _EPILOG: Final = f"""\
 It prints each value and a line end; null is an empty line. On a terminal, control characters are escaped. A group

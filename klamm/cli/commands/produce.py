@@ -22,10 +22,10 @@ from klamm.cli.record_streams import input_chunks, produce_lines, split_lines
 from klamm.client.blocking import Client
 from klamm.client.configs import BROKER, describe_configs
 from klamm.client.producing import NewRecord, Producer
-from klamm.client.record_json import from_json
 from klamm.client.routing import NoSuchPartition, find_topic
 from klamm.kproto.compression import NAMES
 from klamm.kproto.errors import KafkaError
+from klamm.schemas.record_json import from_json
 
 _EPILOG: Final = f"""\
 A line is sent as it is, without its end. With --json a line is a record as `klamm consume --json` prints it; only
