@@ -20,7 +20,7 @@ BUILD_TIMEOUT_S = 900
 DRIVE = Path(__file__).resolve().parent
 
 
-def go_program(source: Path, *, uses: Sequence[Path] = ()) -> Path:
+def go_program(source: Path, *, uses: Sequence[Path] = (), has_cgo: bool = False) -> Path:
     """The executable of the Go module in the folder `source`, which replaces modules with the folders `uses`."""
     files = [path for folder in (source, *uses) for path in _files(folder, "*.go", "go.mod", "go.sum")]
     place = cache_dir() / "go" / f"{source.name}-{_digest(files)}"
@@ -29,9 +29,9 @@ def go_program(source: Path, *, uses: Sequence[Path] = ()) -> Path:
             place.parent.mkdir(exist_ok=True)
             with tempfile.TemporaryDirectory(dir=place.parent) as beside:
                 built = Path(beside) / source.name
-                # A static program (no cgo), exactly the modules of go.sum.
+                # Exactly the modules of go.sum.
                 command = [program("go"), "build", "-mod=readonly", "-trimpath", "-o", str(built), "."]
-                _run(command, source, {**os.environ, "CGO_ENABLED": "0"})
+                _run(command, source, {**os.environ, "CGO_ENABLED": str(int(has_cgo))})
                 built.rename(place)
     return place
 

@@ -21,6 +21,8 @@ class Formats:
 
     def __init__(self, schemas: Path, registry: SchemaRegistryClient) -> None:
         files = descriptor_pb2.FileDescriptorSet.FromString((schemas / "order.desc").read_bytes()).file
+        for field in files[0].message_type[0].field:
+            field.ClearField("json_name")  # as in generated code; the registry would keep it as an option
         self.order = message_factory.GetMessages(files)["klamm.Order"]
         avro, json_schema = (schemas / "order.avsc").read_text(), (schemas / "order.schema.json").read_text()
         self.serializers: dict[str, Any] = {

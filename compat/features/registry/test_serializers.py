@@ -35,16 +35,21 @@ COMMANDS: dict[str, Callable[[], list[str]]] = {
     "go": lambda: [str(go_program(HERE))],
     "java": java,
 }
-WRITERS = {"avro": {*COMMANDS}, "json": {"python", "javascript", "go"}, "protobuf": {"python", "go"}}
+FILES = {"avro": "order.avsc", "json": "order.schema.json", "protobuf": "order.proto"}
+WRITERS = {
+    "avro": {*COMMANDS, "rest"},
+    "json": {"python", "javascript", "go", "rest"},
+    "protobuf": {"python", "go", "rest"},
+}
 """By topic. Java's serializers for the other formats are not in Maven Central. The JavaScript library omits the
 index of a Protobuf message, which the others need."""
 
 
 @contextmanager
 def broker(directory: Path) -> Iterator[tuple[str, str]]:
-    """The addresses of the broker and of its registry."""
+    """The addresses of the broker and of its HTTP services."""
     ready = directory / "ready.json"
-    command = [sys.executable, "-m", "klamm", "start", "--memory", "--port", "0", "--registry", "0"]
+    command = [sys.executable, "-m", "klamm", "start", "--memory", "--port", "0", "--http", "0"]
     with subprocess.Popen([*command, "--ready-file", str(ready)], stderr=subprocess.PIPE, text=True) as process:
         try:
             found = wait_until_ready(process, ready)
@@ -67,6 +72,14 @@ def test_each_reads_what_all_have_written(tmp_path: Path) -> None:
     with broker(tmp_path) as (bootstrap, url):
         for command in commands.values():
             output([*command, bootstrap, url, str(HERE), "write"])
+        for topic, file in FILES.items():
+            body = {"value_schema": (HERE / file).read_text(), "records": [{"value": {"name": "rest", "count": 1}}]}
+            headers = {"Content-Type": f"application/vnd.kafka.{topic.replace('json', 'jsonschema')}.v2+json"}
+            request = urllib.request.Request(f"{url}/topics/{topic}", json.dumps(body).encode(), headers)
+            urllib.request.urlopen(request).close()
+            with urllib.request.urlopen(f"{url}/topics/{topic}/records") as response:
+                values = sorted((row["value"] for row in map(json.loads, response)), key=lambda value: value["name"])
+            assert values == [{"name": writer, "count": 1} for writer in sorted(WRITERS[topic])]
         for name, command in commands.items():
             expected = {topic: writers for topic, writers in WRITERS.items() if name in writers}
             counts = json.dumps({topic: len(writers) for topic, writers in expected.items()})
@@ -76,4 +89,4 @@ def test_each_reads_what_all_have_written(tmp_path: Path) -> None:
             )
         for topic in WRITERS:
             with urllib.request.urlopen(f"{url}/subjects/{topic}-value/versions") as response:
-                assert json.load(response) == [1]
+                assert json.load(response) == [1], topic
