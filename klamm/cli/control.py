@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import argparse
-import http.client
 import json
 import os
-from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
-from urllib.parse import quote, urlsplit
+from urllib.parse import quote
 
-from klamm.cli.client_access import access_from, login_options, read_settings
+from klamm.cli.client_access import access_from, read_settings
 from klamm.cli.connecting import CONFIG_VARIABLE, report
+from klamm.cli.http_access import kafka_authorization, parse_url, send
 from klamm.control.arguments import duration_ms
 from klamm.control.errors import BAD_ARGUMENT, ControlError
 from klamm.control.table import CONTROLS, TIMEOUT_S
@@ -67,11 +66,11 @@ def run(args: argparse.Namespace) -> int:
     try:
         arguments = parse_arguments(args.name, args.arguments)
         url, config = arguments.pop("url", args.url), arguments.pop("command_config", args.command_config)
-        status, result = _post(url, read_settings(config), args.name, arguments)
+        status, result, text = _post(url, read_settings(config), args.name, arguments)
     except (OSError, ValueError, ControlError) as error:
         return report(error, 2)
     if status == 200:
-        print(json.dumps(result))
+        print(text)  # as it is: numbers keep their digits
         return 0
     if result.get("saw") is not None:
         print(json.dumps(result["saw"]))
@@ -101,43 +100,24 @@ def parse_arguments(name: str, words: Sequence[str]) -> dict[str, Any]:
     return arguments
 
 
-def _post(url: str, settings: Mapping[str, str], name: str, arguments: Mapping[str, Any]) -> tuple[int, Any]:
-    """The status and the body of the response. Raises ValueError, OSError, ControlError."""
-    tls, headers = access_from(settings).tls, {"Content-Type": "application/json"}
-    parts = urlsplit(url if "://" in url else f"http://{url}")
-    if parts.scheme not in ("http", "https") or not parts.hostname:
+def _post(url: str, settings: Mapping[str, str], name: str, arguments: Mapping[str, Any]) -> tuple[int, Any, str]:
+    """The status of the response, and its body parsed and as text. Raises ValueError, OSError, ControlError."""
+    tls = access_from(settings).tls
+    if (address := parse_url(url, is_https=False)) is None:
         raise ValueError(f"--url must be such as {_DEFAULT_URL}, not {url!r}")
-    if settings.get("security.protocol", "").upper().startswith("SASL_"):
-        headers["Authorization"] = _authorization(settings)
+    address = address._replace(is_https=address.is_https or tls is not None, path="")
+    authorization = kafka_authorization(settings)
     timeout_s = duration_ms("timeout", arguments.get("timeout", TIMEOUT_S)) / 1000 + _RESPONSE_S
-    connection = http.client.HTTPConnection(parts.hostname, parts.port, timeout=timeout_s)
-    if parts.scheme == "https" or tls is not None:
-        connection = http.client.HTTPSConnection(parts.hostname, parts.port, timeout=timeout_s, context=tls)
+    target, request = f"/control/{quote(name)}", json.dumps(arguments).encode()
     try:
-        connection.request("POST", f"/control/{quote(name)}", json.dumps(arguments), headers)
-        response = connection.getresponse()
-        body = response.read()
-    except (OSError, http.client.HTTPException) as error:
+        status, body = send(address, tls, timeout_s, "POST", target, request, authorization)
+    except OSError as error:
         raise OSError(f"no control port responds at {url}: {error}; start klamm with --control") from None
-    finally:
-        connection.close()
+    text = body.decode(errors="replace").strip()
     try:
-        result = json.loads(body)
-        if response.status == 200 or isinstance(result["error"], str):
-            return response.status, result
+        result = json.loads(text)
+        if status == 200 or isinstance(result["error"], str):
+            return status, result, text
     except (ValueError, KeyError, TypeError):
         pass
-    raise ValueError(f"{url} is not a control port: {response.status} {body[:200].decode(errors='replace').strip()}")
-
-
-def _authorization(settings: Mapping[str, str]) -> str:
-    mechanism = settings["sasl.mechanism"]
-    options = login_options(settings, mechanism)
-    if mechanism == "OAUTHBEARER":
-        import asyncio
-
-        from klamm.server.security.sasl.token_login import TokenLogin
-
-        return f"Bearer {asyncio.run(TokenLogin(settings, options).token())}"
-    pair = f"{options.get('username', '')}:{options.get('password', '')}"
-    return f"Basic {b64encode(pair.encode()).decode()}"
+    raise ValueError(f"{url} is not a control port: {status} {text[:200]}")

@@ -10,6 +10,7 @@ import asyncio
 import hashlib
 import json
 import logging
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
@@ -20,8 +21,8 @@ from klamm.http.other_sites import Sites
 from klamm.http.server import HttpServer
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Work, waited
-from klamm.schemas.record_json import as_json
+from klamm.runtime.steps import MS_PER_TURN, Work, waited
+from klamm.schemas.record_json import DecodedRecord, as_json
 from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listener_settings import ListenerSettings
@@ -103,9 +104,23 @@ class ControlPort:
                 raise ControlError(NOT_FOUND, f"{request.path} is not served here: controls are at {_ROOT}/NAME")
             if request.method != "POST" and name in CONTROLS:
                 return _not_allowed("controls take POST", "POST")
-            return _json(200, await call(self._cluster, name, _arguments(request)))
+            result = await call(self._cluster, name, _arguments(request))
+            return await self._records(result) if name == "records" else _json(200, result)
         except ControlError as error:
             return _error(error)
+
+    async def _records(self, records: list[Record | DecodedRecord]) -> Response:
+        """Other work of the event loop runs in between."""
+        clock, pieces = self._cluster.clock, []
+        pause_ms = clock.monotonic_ms() + MS_PER_TURN
+        for each in records:
+            pieces.append(json.dumps(as_json(*each)).encode() if isinstance(each, Record) else each.to_json(" "))
+            if clock.monotonic_ms() > pause_ms:
+                turn = Reply[None]()
+                clock.call_soon(partial(turn.resolve, None))
+                await turn
+                pause_ms = clock.monotonic_ms() + MS_PER_TURN
+        return Response(200, b"[%s]\n" % b", ".join(pieces), "application/json")
 
     async def _refusal(self, request: Request) -> Response | None:
         credentials = request.headers.get("authorization", ""), request.certificate
@@ -145,8 +160,6 @@ def _arguments(request: Request) -> dict[str, Any]:
 
 
 def _json(status: int, value: Any) -> Response:
-    if isinstance(value, list):
-        value = [as_json(*each) if isinstance(each, Record) else each for each in value]
     return Response(status, json.dumps(value).encode() + b"\n", "application/json")
 
 

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import NamedTuple
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple
 
 from klamm.client.offsets import log_ranges
 from klamm.client.operation import Operation
 from klamm.client.reading import Consumed, Reader
 from klamm.client.routing import NoSuchPartition, partitions_of
-from klamm.control.errors import NOT_FOUND, ControlError
+from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.inside import Inside
 from klamm.control.order import Order
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
+
+if TYPE_CHECKING:
+    from klamm.schemas.lookup import Schemas
+    from klamm.schemas.record_json import DecodedRecord
 
 
 class Record(NamedTuple):
@@ -28,8 +32,35 @@ class Record(NamedTuple):
     headers: tuple[tuple[str, bytes | None], ...]
 
 
-async def records(order: Order, *, topic: str, partition: int | None = None) -> list[Record]:
+async def records(
+    order: Order, *, topic: str, partition: int | None = None, decode: bool = False
+) -> Sequence[tuple[object, ...]]:
+    if decode:
+        return await order.until(lambda: order.on_any(_decoded_records, topic, partition))
     return await order.until(lambda: order.on_any(_records, topic, partition))
+
+
+def schemas_of(inside: Inside) -> Schemas:
+    """Those of the node's registry. Raises ControlError."""
+    from klamm.schemas.lookup import Schemas
+
+    if "registry" not in inside.services:
+        raise ControlError(CONFLICT, "decode needs the Schema Registry: start the cluster with --registry")
+    return Schemas(inside.services["registry"].respond, inside.broker.runtime)
+
+
+def _decoded_records(inside: Inside, topic: str, index: int | None) -> Work[list[DecodedRecord]]:
+    from klamm.schemas.lookup import NoSchemaError
+    from klamm.schemas.record_values import decode_record
+
+    schemas, rows = schemas_of(inside), []
+    for record in (yield from _records(inside, topic, index)):
+        try:
+            rows.append((yield from decode_record(schemas, *record)))
+        except NoSchemaError as error:
+            raise NotYet(f"the Schema Registry is not available: {error}") from None
+        yield
+    return rows
 
 
 def _records(inside: Inside, topic: str, index: int | None) -> Work[list[Record]]:

@@ -27,10 +27,13 @@ _SERVER_ERROR: Final = 500
 
 
 class Seed(NamedTuple):
-    """`records`: by topic. `schemas`: subjects with the body of their registration, in its order."""
+    """`schemas`: subjects with the body of their registration, in its order.
+
+    `records`: by topic. One that names a schema is a line of `klamm produce --json`, until the schema exists.
+    """
 
     topics: Sequence[NewTopic] = ()
-    records: Mapping[str, Sequence[NewRecord]] = {}
+    records: Mapping[str, Sequence[NewRecord | dict[str, Any]]] = {}
     schemas: Sequence[tuple[str, Mapping[str, Any]]] = ()
 
 
@@ -91,10 +94,11 @@ def _bytes(body: Mapping[str, Any]) -> bytes:
     return json.dumps(body).encode()
 
 
-def _produce(inside: Inside, name: str, records: Sequence[NewRecord]) -> Work[None]:
+def _produce(inside: Inside, name: str, declared: Sequence[NewRecord | dict[str, Any]]) -> Work[None]:
     partitions = yield from inside.run(partitions_of([name]))
     if any(end.offset for end in (yield from inside.run(offsets.list_offsets(partitions, offsets.LATEST))).values()):
         return
+    records = yield from _encoded(inside, name, declared)
     for record in records:
         if record.partition is not None and (name, record.partition) not in partitions:
             raise ControlError(BAD_ARGUMENT, f"a record of {name} is for partition {record.partition}, which it lacks")
@@ -102,3 +106,23 @@ def _produce(inside: Inside, name: str, records: Sequence[NewRecord]) -> Work[No
     for number, result in enumerate(results, 1):
         if isinstance(result, KafkaError):
             raise ControlError(BAD_ARGUMENT, f"record {number} of {name} is refused: {result}")
+
+
+def _encoded(inside: Inside, name: str, declared: Sequence[NewRecord | dict[str, Any]]) -> Work[list[NewRecord]]:
+    records = [each for each in declared if isinstance(each, NewRecord)]
+    if len(records) == len(declared):
+        return records
+    from klamm.control.records import schemas_of
+    from klamm.schemas.lookup import NoSchemaError
+    from klamm.schemas.record_values import encode
+
+    schemas, records = schemas_of(inside), []
+    for number, each in enumerate(declared, 1):
+        try:
+            records.append(each if isinstance(each, NewRecord) else (yield from encode(schemas, name, each)))
+        except ValueError as error:
+            if isinstance(error, NoSchemaError) and error.status >= _SERVER_ERROR:
+                raise NotYet(f"the Schema Registry is not available: {error}") from None
+            raise ControlError(BAD_ARGUMENT, f"record {number} of {name}: {error}") from None
+        yield
+    return records

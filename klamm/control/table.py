@@ -37,7 +37,7 @@ CONTROLS: Final[Mapping[str, Row]] = {
     "reset": Row("reset", "return to the state after the start", is_exclusive=True),
     "create_topic": Row("topics", "create a topic, and wait until it accepts records", "topic"),
     "wait": Row("waits", "wait for a stable group, a lag, a number of records, or the hits of a fault"),
-    "records": Row("records", "list the committed records of a topic", "topic"),
+    "records": Row("records", "list the committed records of a topic, also decoded by their schemas", "topic"),
     "events": Row("groups", "list what has happened in a group", "group"),
     "report": Row("report", "show the last requests with errors, events of groups, and warnings"),
     "fault": Row("faults", "add a fault rule", "do"),

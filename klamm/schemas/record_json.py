@@ -7,14 +7,19 @@ from __future__ import annotations
 
 import binascii
 import json
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from klamm.client.producing import NewRecord
+from klamm.schemas.exact_json import Number, json_bytes, read_exact, write_exact
 
 if TYPE_CHECKING:
     from klamm.client.reading import Consumed
     from klamm.kproto.records import Headers
 
+PARTS: Final = ("key", "value")
+SCHEMA_TYPES: Final = {".avsc": "AVRO", ".proto": "PROTOBUF", ".json": "JSON"}
+"""By the extension of a file."""
+_OF_SCHEMAS: Final = ("key_schema", "value_schema", "error")
 _FIELDS: Final = ("topic", "partition", "offset", "timestamp", "key", "value", "headers")
 
 
@@ -26,8 +31,32 @@ def to_json(consumed: Consumed) -> str:
 def as_json(
     topic: str, partition: int, offset: int, timestamp: int, key: bytes | None, value: bytes | None, headers: Headers
 ) -> dict[str, Any]:
-    shown = [{"name": name, "value": _shown(data)} for name, data in headers]
-    return dict(zip(_FIELDS, (topic, partition, offset, timestamp, _shown(key), _shown(value), shown), strict=True))
+    shown = [{"name": name, "value": as_shown(data)} for name, data in headers]
+    return dict(zip(_FIELDS, (topic, partition, offset, timestamp, as_shown(key), as_shown(value), shown), strict=True))
+
+
+class DecodedRecord(NamedTuple):
+    """A record with the content of a key or value that has a schema, and the bytes of one that has none.
+
+    `error`: why one that names a schema is not decoded.
+    """
+
+    topic: str
+    partition: int
+    offset: int
+    timestamp: int
+    key: Any
+    value: Any
+    headers: Headers
+    key_schema: dict[str, Any] | None
+    value_schema: dict[str, Any] | None
+    error: str | None
+
+    def to_json(self, space: str = "") -> bytes:
+        row = as_json(self.topic, self.partition, self.offset, self.timestamp, None, None, self.headers)
+        for part, content, schema in (("key", self.key, self.key_schema), ("value", self.value, self.value_schema)):
+            row |= {part: content if schema else as_shown(content), f"{part}_schema": schema}
+        return json_bytes(write_exact(row | {"error": self.error} if self.error else row, space))
 
 
 def from_json(line: bytes) -> NewRecord:
@@ -35,17 +64,24 @@ def from_json(line: bytes) -> NewRecord:
 
     Raises ValueError.
     """
+    return from_object(read_json_line(line, is_strict=False))
+
+
+def read_json_line(line: bytes, *, is_strict: bool) -> Any:
+    """Numbers keep their digits. `is_strict`: without NaN and Infinity, which Python writes. Raises ValueError."""
     try:
-        row = json.loads(line.decode())
+        return read_exact(line.decode()) if is_strict else LENIENT.decode(line.decode())
     except (ValueError, RecursionError) as error:
         raise ValueError(f"invalid JSON: {getattr(error, 'msg', error)}") from None
-    return from_object(row)
 
 
 def from_object(row: Any) -> NewRecord:
     """The same for a parsed line."""
-    if not isinstance(row, dict) or "value" not in row or row.keys() - _FIELDS:
+    if not isinstance(row, dict) or "value" not in row or row.keys() - {*_FIELDS, *_OF_SCHEMAS}:
         raise ValueError(f'expected an object with "value", and no other fields than {", ".join(_FIELDS)}')
+    for part in PARTS:
+        if row.get(f"{part}_schema") not in (None, "none"):
+            raise ValueError(f'"{part}_schema" needs --registry')
     headers = row.get("headers") or []
     if isinstance(headers, dict):
         headers = [{"name": name, "value": value} for name, value in headers.items()]
@@ -67,24 +103,37 @@ def _number(row: dict[str, Any], name: str, low: int, stop: int) -> int | None:
     raise ValueError(f'"{name}" must be a whole number from {low}')
 
 
-def _shown(data: bytes | None) -> Any:
+def as_shown(data: bytes | None) -> Any:
     if data is None:
         return None
     try:
         return data.decode()
     except UnicodeDecodeError:
-        return {"base64": binascii.b2a_base64(data, newline=False).decode()}
+        return {"base64": as_base64(data)}
+
+
+def as_base64(data: bytes) -> str:
+    return binascii.b2a_base64(data, newline=False).decode()
+
+
+def from_base64(text: Any) -> bytes:
+    try:
+        return binascii.a2b_base64(text, strict_mode=True)
+    except (ValueError, TypeError) as error:
+        raise ValueError(f"invalid base64: {error}") from None
 
 
 def _data(shown: Any) -> bytes | None:
     if shown is None:
         return None
     if isinstance(shown, dict) and shown.keys() == {"base64"}:
-        try:
-            return binascii.a2b_base64(shown["base64"], strict_mode=True)
-        except (ValueError, TypeError) as error:
-            raise ValueError(f"invalid base64: {error}") from None
-    return (shown if isinstance(shown, str) else _compact(shown)).encode()
+        return from_base64(shown["base64"])
+    return shown.encode() if isinstance(shown, str) else json_bytes(write_exact(shown))
 
 
+def _integer(text: str) -> int | Number:
+    return int(text) if len(text) < 100 and text != "-0" else Number(text)
+
+
+LENIENT: Final = json.JSONDecoder(parse_float=Number, parse_int=_integer, parse_constant=Number)
 _compact: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode

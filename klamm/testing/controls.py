@@ -7,7 +7,7 @@ import sys
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
 from functools import partial, wraps
-from typing import TYPE_CHECKING, Any, ParamSpec, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeAlias, TypeVar, overload
 
 from klamm.testing.faults import Fault
 
@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from datetime import timedelta
 
     from klamm.control.records import Record
+    from klamm.schemas.record_json import DecodedRecord
 
 R = TypeVar("R")
 P = ParamSpec("P")
@@ -56,9 +57,26 @@ class Controls(ABC):
         given = {"group": group, "members": members, "lag": lag, "topic": topic, "records": records, "hits": hits}
         return self._result("wait", **given, fault=rule, timeout=timeout)
 
-    def records(self, topic: str, partition: int | None = None, *, timeout: Duration | None = None) -> list[Record]:
-        """The committed records, by partition and offset."""
-        return list(self.control("records", topic=topic, partition=partition, timeout=timeout))
+    @overload
+    def records(
+        self,
+        topic: str,
+        partition: int | None = None,
+        *,
+        decode: Literal[False] = False,
+        timeout: Duration | None = None,
+    ) -> list[Record]: ...
+
+    @overload
+    def records(
+        self, topic: str, partition: int | None = None, *, decode: Literal[True], timeout: Duration | None = None
+    ) -> list[DecodedRecord]: ...
+
+    def records(
+        self, topic: str, partition: int | None = None, *, decode: bool = False, timeout: Duration | None = None
+    ) -> list[Any]:
+        """The committed records, by partition and offset. `decode`: keys and values with a schema as their content."""
+        return list(self.control("records", topic=topic, partition=partition, decode=decode, timeout=timeout))
 
     def events(self, group: str | None = None, *, timeout: Duration | None = None) -> list[Result]:
         """What has happened in a group, or in all, oldest first."""
@@ -126,8 +144,8 @@ class AsyncControls:
 
     def __init__(self, controls: Controls) -> None:
         self.reset, self.wait = _awaitable(controls.reset), _awaitable(controls.wait)
-        self.records, self.events = _awaitable(controls.records), _awaitable(controls.events)
-        self.report = _awaitable(controls.report)
+        self.records: Callable[..., Awaitable[list[Any]]] = _awaitable(controls.records)
+        self.events, self.report = _awaitable(controls.events), _awaitable(controls.report)
         self.fault, self.clear = _awaitable(controls.fault), _awaitable(controls.clear)
         self.expel, self.rebalance = _awaitable(controls.expel), _awaitable(controls.rebalance)
         self.compact, self.move = _awaitable(controls.compact), _awaitable(controls.move)

@@ -119,7 +119,10 @@ def test_invalid_topics(text):
         ('{"topics": [{"name": "a", "partitions": true}]}', "partitions of topic 1 must be a number from 1"),
         ('{"topics": [{"name": "a"}, {"name": "a"}]}', "topic a is declared twice"),
         ('{"topics": [{"name": "a", "records": [{"val": 1}]}]}', "record 1 of a: expected an object"),
-        ('[[topics]]\nname = "a"\nrecords = [{value = 2026-01-01}]', "record 1 of a: .*date"),
+        (
+            '[[topics]]\nname = "a"\nrecords = [{value = 1, timestamp = 2026-01-01}]',
+            "record 1 of a: .timestamp. must be",
+        ),
         ('{"topics": [{"name": "a", "records": [{"partition": 1}]}]}', "a record of a is for partition 1"),
         (
             '{"topics": [{"name": "a", "replication_factor": 3}]}',

@@ -7,23 +7,36 @@ import os
 import re
 import sys
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
-from klamm.cli.commands.parts import EXIT_STATUS, POSITIONS, add_command, count, not_empty, partition_numbers, position
+from klamm.cli.commands.parts import (
+    EXIT_STATUS,
+    POSITIONS,
+    add_command,
+    add_registry_argument,
+    count,
+    not_empty,
+    partition_numbers,
+    position,
+    registry_url,
+)
 from klamm.cli.commands.parts import run as run
 from klamm.cli.commands.produce import separator
-from klamm.cli.connecting import plain, seconds
+from klamm.cli.connecting import plain, report, seconds
 from klamm.cli.progress import file_size, progress_bar
 from klamm.cli.record_streams import RecordPrinter
 from klamm.client.blocking import Client
 from klamm.client.consumer import Consumer
 from klamm.client.offsets import Position
 from klamm.client.reading import Consumed
+from klamm.runtime.steps import do_at_once
+from klamm.schemas.exact_json import json_bytes, write_exact
 from klamm.schemas.record_json import to_json
 
 _EPILOG: Final = f"""\
 It prints each value and a line end; null is an empty line. On a terminal, control characters are escaped. A group
 continues at its offsets, and commits only what was printed. Ctrl-C and a closed pipe end it.
+With --registry, keys and values that name a schema are printed as JSON.
 
 {EXIT_STATUS}
 
@@ -32,7 +45,8 @@ examples:
   klamm consume orders --exit                             all records up to the present end
   klamm consume orders --offset -10 --partition 0 --json
   klamm consume orders --offset 15m --format '%p/%o %k=%v\\n'
-  klamm consume orders --group shop --from-beginning --max-messages 1"""
+  klamm consume orders --group shop --from-beginning --max-messages 1
+  klamm consume orders --exit --registry http://127.0.0.1:8081"""
 _FIELDS: Final[dict[bytes, Callable[[Consumed], bytes | None]]] = {
     b"%t": lambda one: one.partition[0].encode(),
     b"%p": lambda one: b"%d" % one.partition[1],
@@ -43,6 +57,7 @@ _FIELDS: Final[dict[bytes, Callable[[Consumed], bytes | None]]] = {
     b"%s": lambda one: one.record.value,  # kcat's letter
     b"%h": lambda one: b",".join(b"%s=%s" % (name.encode(), value or b"") for name, value in one.record.headers),
 }
+_DECODED: Final = {b"%k": "key", b"%v": "value", b"%s": "value"}
 _ESCAPES: Final = {b"%%": b"%", b"\\n": b"\n", b"\\r": b"\r", b"\\t": b"\t", b"\\\\": b"\\"}
 
 
@@ -50,6 +65,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.epilog = _EPILOG
     parser.add_argument("topics", metavar="TOPIC", nargs="+", help="name of a topic")
     add_command(parser, _consume, "print each record as a line of JSON, with all its parts")
+    add_registry_argument(parser, "decode keys and values")
     start = parser.add_mutually_exclusive_group()
     start.add_argument(
         "-o", "--offset", type=position, metavar="POSITION",
@@ -118,7 +134,31 @@ def _text(args: argparse.Namespace) -> Callable[[Consumed], bytes]:
         return plain(data.decode(errors="backslashreplace")).encode()
 
     shown: Callable[[bytes], bytes] = for_terminal if sys.stdout.isatty() else bytes
-    if args.json:
-        return lambda one: shown(to_json(one).encode()) + b"\n"
     parts = args.format or [*([b"%k", args.key_separator] if args.key_separator else ()), b"%v", b"\n"]
-    return lambda one: b"".join([shown(_FIELDS[part](one) or b"") if part in _FIELDS else part for part in parts])
+
+    def formatted(one: Consumed) -> bytes:
+        return b"".join([shown(_FIELDS[part](one) or b"") if part in _FIELDS else part for part in parts])
+
+    if not (url := registry_url(args)):
+        return (lambda one: shown(to_json(one).encode()) + b"\n") if args.json else formatted
+    from klamm.cli.commands.registry_client import RegistryClient
+    from klamm.schemas.record_values import decode, decode_record
+
+    registry = RegistryClient(url, args)
+
+    def as_line(one: Consumed) -> bytes:
+        (topic, partition), (offset, timestamp, key, value, headers, _), _ = one
+        decoding = decode_record(registry.schemas, topic, partition, offset, timestamp, key, value, headers)
+        return shown(do_at_once(decoding).to_json()) + b"\n"
+
+    def as_text(one: Consumed) -> bytes:
+        texts: dict[str, Any] = {}
+        for part in {_DECODED[field] for field in parts if field in _DECODED}:
+            data, headers = getattr(one.record, part), one.record.headers
+            content, schema, error = do_at_once(decode(registry.schemas, one.partition[0], part, data, headers))
+            if error is not None:
+                report(f"{one.partition[0]}-{one.partition[1]}, offset {one.record.offset}: {error}")
+            texts[part] = json_bytes(write_exact(content)) if schema else content
+        return formatted(one._replace(record=one.record._replace(**texts)))
+
+    return as_line if args.json else as_text

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import re
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -24,6 +25,7 @@ EXIT_STATUS: Final = "exit status: 0 done, 1 the cluster refused it, 2 invalid a
 POSITIONS: Final = (
     "start, end, an offset, a time (2026-12-24T18:00Z, or @ and ms since 1970), or an age (30s, 5m, 2h, 7d)"
 )
+REGISTRY_VARIABLE: Final = "KLAMM_REGISTRY"
 _UNITS_MS: Final = {"s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 
 
@@ -35,6 +37,17 @@ def add_command(parser: argparse.ArgumentParser, function: Command, json_help: s
     parser.add_argument(
         "--timeout", type=seconds, default=30.0, metavar="SECONDS", help="how long to wait for a response (default: 30)"
     )
+
+
+def add_registry_argument(parser: argparse.ArgumentParser, effect: str) -> None:
+    parser.add_argument(
+        "-r", "--registry", metavar="URL", help=f"{effect} with this Schema Registry (default: ${REGISTRY_VARIABLE})"
+    )
+
+
+def registry_url(args: argparse.Namespace) -> str:
+    """Empty without a registry. An empty option overrides the variable."""
+    return (os.environ.get(REGISTRY_VARIABLE, "") if args.registry is None else str(args.registry)).strip()
 
 
 def subcommands(parser: argparse.ArgumentParser, examples: str) -> Callable[..., argparse.ArgumentParser]:

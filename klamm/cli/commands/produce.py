@@ -14,7 +14,15 @@ from contextlib import suppress
 from itertools import chain
 from typing import Final
 
-from klamm.cli.commands.parts import EXIT_STATUS, add_command, amount, not_empty, partition_numbers
+from klamm.cli.commands.parts import (
+    EXIT_STATUS,
+    add_command,
+    add_registry_argument,
+    amount,
+    not_empty,
+    partition_numbers,
+    registry_url,
+)
 from klamm.cli.commands.parts import run as run
 from klamm.cli.connecting import report
 from klamm.cli.progress import file_size, progress_bar
@@ -25,11 +33,14 @@ from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import NoSuchPartition, find_topic
 from klamm.kproto.compression import NAMES
 from klamm.kproto.errors import KafkaError
-from klamm.schemas.record_json import from_json
+from klamm.schemas.record_json import PARTS, from_json
 
 _EPILOG: Final = f"""\
 A line is sent as it is, without its end. With --json a line is a record as `klamm consume --json` prints it; only
 "value" is required. The first invalid line or refused record ends the command.
+
+With --registry, keys and values are JSON, and are encoded with the latest schemas of TOPIC-key and TOPIC-value if
+these exist. SCHEMA is latest, none, an id, SUBJECT or SUBJECT@VERSION, or a file (.avsc, .proto, .json) to register.
 
 {EXIT_STATUS}
 
@@ -37,6 +48,7 @@ examples:
   echo hello | klamm produce orders
   klamm produce orders --key-separator : --header source=import < orders.txt
   echo '{{"key": "a", "value": null}}' | klamm produce orders --json
+  echo '{{"id": 7}}' | klamm produce orders --registry http://127.0.0.1:8081 --value-schema order.avsc
   klamm consume orders --exit --json | klamm produce copy --json -b other:9092"""
 
 
@@ -54,6 +66,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("-Z", "--tombstone", action="store_true", help="send empty values as null")
     parser.add_argument("-z", "--compression", choices=NAMES, default="none", help="(default: none)")
     parser.add_argument("--acks", choices=("all", "-1", "1"), default="all", help="1 waits only for the leader")
+    add_registry_argument(parser, "encode keys and values")
+    for part in PARTS:
+        parser.add_argument(f"--{part}-schema", type=not_empty, metavar="SCHEMA", help=f"the schema of the {part}s")
+        parser.add_argument(
+            f"--{part}-message", type=not_empty, metavar="NAME", help="their Protobuf message (default: the first)"
+        )
 
 
 def separator(text: str) -> bytes:
@@ -79,6 +97,7 @@ def _produce(client: Client, args: argparse.Namespace) -> None:
         raise ValueError("the standard input is closed")
     if args.json and args.key_separator:
         raise ValueError("--key-separator and --json exclude each other")
+    read = _reader(args)
     count = _partition_count(client, args.topic)
     if args.partition is not None and args.partition >= count:
         raise NoSuchPartition(args.topic, args.partition)
@@ -89,7 +108,8 @@ def _produce(client: Client, args: argparse.Namespace) -> None:
     ranges: dict[int, dict[str, int]] = {}
     total = 0
     with progress_bar("producing", file_size(sys.stdin), not sys.stdin.isatty(), is_delayed=True) as progress:
-        for index, offset, _ in produce_lines(client, producer, split_lines(_input(progress)), _parser(args, count)):
+        lines = split_lines(_input(progress))
+        for index, offset, _ in produce_lines(client, producer, lines, _parser(args, read, count)):
             ranges.setdefault(index, {"partition": index, "first_offset": offset})["last_offset"] = offset
             total += 1
     result = {"topic": args.topic, "records": total, "partitions": [ranges[index] for index in sorted(ranges)]}
@@ -125,35 +145,49 @@ def _input(progress: Callable[[int], None] | None) -> Iterator[bytes]:
         decoder.decode(b"", final=True)
 
 
-def _parser(args: argparse.Namespace, partition_count: int) -> Callable[[bytes, int], NewRecord | None]:
+def _reader(args: argparse.Namespace) -> Callable[[bytes | None, bytes], NewRecord | None]:
+    """A function that makes a record of the key of a line, if it has one, and its rest. Both raise ValueError."""
+    if url := registry_url(args):
+        from klamm.cli.commands.schema_input import SchemaInput
+
+        schemas = SchemaInput(url, args)
+        return (lambda _, line: schemas.from_json(line)) if args.json else schemas.from_text
+    for option in ("key_schema", "key_message", "value_schema", "value_message"):
+        if getattr(args, option) is not None:
+            raise ValueError(f"--{option.replace('_', '-')} requires --registry")
+
+    def read(key: bytes | None, rest: bytes) -> NewRecord:
+        record = from_json(rest) if args.json else NewRecord(None, key, rest)
+        if args.key is not None:
+            record = record._replace(key=args.key)
+        return record._replace(value=None) if args.tombstone and not record.value else record
+
+    return read
+
+
+def _parser(
+    args: argparse.Namespace, read: Callable[[bytes | None, bytes], NewRecord | None], partition_count: int
+) -> Callable[[bytes, int], NewRecord | None]:
     missing: set[int] = set()
 
     def parse(line: bytes, number: int) -> NewRecord | None:
-        record = NewRecord(None, None, line)
+        key = None
         if args.key_separator:
-            key, separator, value = line.partition(args.key_separator)
+            key, separator, line = line.partition(args.key_separator)
             if not separator:
                 raise ValueError(f"line {number} has no key separator {os.fsdecode(args.key_separator)!r}")
-            record = NewRecord(None, key, value)
-        elif args.json:
-            if not line.strip():
-                return None
-            try:
-                record = from_json(line)
-            except ValueError as error:
-                raise ValueError(f"line {number}: {error}") from None
+        try:
+            record = None if args.json and not line.strip() else read(key, line)
+        except ValueError as error:
+            raise ValueError(f"line {number}: {error}") from None
+        if record is None:
+            return None
         partition = record.partition if args.partition is None else args.partition
         if partition is not None and partition >= partition_count:
             if not missing:
                 report(f"{args.topic} has no partition {partition}: such records go to the partitions of their keys")
             missing.add(partition)
             partition = None
-        return NewRecord(
-            partition,
-            record.key if args.key is None else args.key,
-            None if args.tombstone and not record.value else record.value,
-            (*record.headers, *args.header),
-            record.timestamp_ms,
-        )
+        return NewRecord(partition, record.key, record.value, (*record.headers, *args.header), record.timestamp_ms)
 
     return parse

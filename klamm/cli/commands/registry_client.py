@@ -1,0 +1,74 @@
+"""The Schema Registry of `--registry`: klamm's, or another one with Confluent's API."""
+
+from __future__ import annotations
+
+import argparse
+import time
+from typing import Final
+
+from klamm.cli.client_access import access_from, read_settings
+from klamm.cli.http_access import Url, basic, kafka_authorization, parse_url, send
+from klamm.http.message import Request, Response
+from klamm.kproto.errors import ProtocolError
+from klamm.schemas.lookup import Schemas
+
+_PREFIX: Final = "schema.registry."
+_UNAUTHORIZED, _FORBIDDEN, _SERVER_ERROR = 401, 403, 500
+_CACHED_S: Final = 1.0
+"""An id can get another schema, and a new context can have the same id."""
+
+
+class RegistryClient:
+    """Raises ValueError for invalid options, OSError if no registry responds, and ProtocolError if it refuses."""
+
+    def __init__(self, urls: str, args: argparse.Namespace) -> None:
+        self._settings = settings = read_settings(args.command_config)
+        own = {name.removeprefix(_PREFIX): text for name, text in settings.items() if name.startswith(_PREFIX)}
+        has_own_tls = any(name.startswith("ssl.") for name in own)
+        self._tls = access_from(own | {"security.protocol": "SSL"} if has_own_tls else settings).tls
+        self._timeout_s = args.timeout
+        self._urls = [self._parse(text.strip()) for text in urls.split(",")]
+        user, token = ((settings | own).get(name) for name in ("basic.auth.user.info", "bearer.auth.token"))
+        user = self._urls[0].user or user
+        self._authorization = basic(user) if user else f"Bearer {token}" if token else ""
+        self._has_own_user = bool(self._authorization)
+        self._schemas, self._since_s = Schemas(self._respond), time.monotonic()
+        if (status := self._respond(Request("GET", "/schemas/types")).status) != 200:
+            raise ValueError(f"{self._urls[0]} is not a Schema Registry: /schemas/types has the status {status}")
+
+    @property
+    def schemas(self) -> Schemas:
+        if time.monotonic() - self._since_s > _CACHED_S:
+            self._schemas, self._since_s = self._schemas.fresh(), time.monotonic()
+        return self._schemas
+
+    def _parse(self, text: str) -> Url:
+        if (url := parse_url(text, is_https=self._tls is not None)) is None:
+            raise ValueError(f"--registry must be a URL such as http://127.0.0.1:8081, not {text.rpartition('@')[2]!r}")
+        return url
+
+    def _respond(self, request: Request) -> Response:
+        status, body = self._send(request)
+        # Another registry must not get the password of the broker unasked, or without the broker's encryption.
+        is_safe = self._urls[0].is_https or self._settings.get("security.protocol", "").upper() != "SASL_SSL"
+        if status == _UNAUTHORIZED and is_safe and not self._has_own_user:
+            self._authorization = kafka_authorization(self._settings)
+            status, body = self._send(request)
+        if status == _FORBIDDEN and request.path.endswith(("/contexts", "/subjects")):
+            return Response(status, b"{}")  # a reader can do without them
+        if status in (_UNAUTHORIZED, _FORBIDDEN) or status >= _SERVER_ERROR:
+            hint = "; set basic.auth.user.info in the file of --command-config" if status == _UNAUTHORIZED else ""
+            reason = body[:300].decode(errors="replace").strip()
+            raise ProtocolError(f"the Schema Registry at {self._urls[0]} responds with status {status}: {reason}{hint}")
+        return Response(status, body)
+
+    def _send(self, request: Request) -> tuple[int, bytes]:
+        """To the first address that responds, which stays the first."""
+        target, failures = f"{request.path}?{request.query}".removesuffix("?"), []
+        for url in list(self._urls):
+            try:
+                return send(url, self._tls, self._timeout_s, request.method, target, request.body, self._authorization)
+            except OSError as error:
+                failures.append(f"{url}: {error.strerror or error}")
+                self._urls.append(self._urls.pop(0))
+        raise OSError(f"no Schema Registry responds: {'; '.join(failures)}")

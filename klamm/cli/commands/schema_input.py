@@ -1,0 +1,131 @@
+"""The lines of `klamm produce` with a Schema Registry: chooses the schemas, and encodes keys and values."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import quote
+
+from klamm.cli.commands.registry_client import RegistryClient
+from klamm.runtime.steps import do_at_once
+from klamm.schemas.lookup import Form, NoSchemaError, Schema
+from klamm.schemas.record_json import PARTS, SCHEMA_TYPES, as_shown, read_json_line
+from klamm.schemas.record_values import encode, find_form, parse_choice
+from klamm.system.text_files import decode_text
+
+if TYPE_CHECKING:
+    from klamm.client.producing import NewRecord
+
+_IMPORT: Final = re.compile(r"""(?:^|;)\s*import\s+(?:public\s+|weak\s+)?["']([^"'\n]+)["']""", re.MULTILINE)
+_BUILT_IN: Final = ("google/protobuf/", "google/type/", "confluent/")
+_NOT_FOUND: Final = 404
+
+
+class SchemaInput:
+    """Registers the schema files of the options. Raises ValueError, OSError, ProtocolError."""
+
+    def __init__(self, url: str, args: argparse.Namespace) -> None:
+        self._registry, self._args = RegistryClient(url, args), args
+        self._chosen: dict[str, Form | None] = {}
+        """By part, those of the options."""
+        self._latest: dict[str, Form | None] = {}
+        """Those of the topic's subjects, for the other parts."""
+        for part in PARTS:
+            text, message = getattr(args, f"{part}_schema"), getattr(args, f"{part}_message") or ""
+            try:
+                if text or message:
+                    self._chosen[part] = self._form(part, text or "latest", message)
+                elif (latest := self._latest_of(part)) is not None:
+                    self._latest[part] = latest
+            except ValueError as error:
+                raise ValueError(f"--{part}-schema {text or 'latest'}: {error}") from None
+        self._forms = self._latest | self._chosen
+        self._fixed: dict[str, Any] = {}
+        if args.key is not None:
+            self._fixed = self._fields("key", args.key, "--key")
+
+    def from_json(self, line: bytes) -> NewRecord:
+        """The record of a line of --json. Raises ValueError."""
+        row = read_json_line(line, is_strict=True)
+        if not isinstance(row, dict):
+            return self._encode(row, {})
+        row = {name: value for name, value in row.items() if not (self._fixed and name == "key_schema")} | self._fixed
+        if self._args.tombstone and row.get("value") == "" and not row.get("value_schema"):
+            row["value"] = None
+        # `klamm consume` without a registry has printed the bytes, and they have their schema already.
+        unnamed = [part for part in self._latest if f"{part}_schema" not in row and "offset" not in row]
+        forms = {part: self._latest[part] for part in unnamed} | self._chosen
+        if "value_schema" not in row and "offset" not in row and row.get("value") is not None:
+            self._check_has_schema()
+        return self._encode(row, forms)
+
+    def from_text(self, key: bytes | None, value: bytes) -> NewRecord | None:
+        """The record of a plain line, whose parts are JSON if they have a schema. Raises ValueError."""
+        self._check_has_schema()
+        if key is None and self._forms.get("value") and not value.strip() and not self._args.tombstone:
+            return None
+        row = self._fixed or self._fields("key", key if key or not self._forms.get("key") else None, "key")
+        is_null = self._args.tombstone and not value
+        return self._encode(row | self._fields("value", None if is_null else value, "value"), self._forms)
+
+    def _fields(self, part: str, text: bytes | None, name: str) -> dict[str, Any]:
+        if text is None or self._forms.get(part) is None:
+            return {part: as_shown(text), f"{part}_schema": None}
+        try:
+            return {part: read_json_line(text, is_strict=True), f"{part}_schema": "latest"}
+        except ValueError as error:
+            raise ValueError(f"{name}: {error}; it has a schema, so a text needs quotes") from None
+
+    def _check_has_schema(self) -> None:
+        """The option --registry asks for a schema. The variable also applies to topics without one."""
+        if self._args.registry and not self._forms:
+            subject = f"{self._args.topic}-value"
+            raise ValueError(f"the registry has no subject {subject}: pass --value-schema with a file, or with none")
+
+    def _encode(self, row: Any, forms: dict[str, Form | None]) -> NewRecord:
+        return do_at_once(encode(self._registry.schemas, self._args.topic, row, forms))
+
+    def _latest_of(self, part: str) -> Form | None:
+        try:
+            return self._form(part, "latest", "")
+        except NoSchemaError as error:
+            if error.status != _NOT_FOUND:
+                raise
+            return None
+
+    def _form(self, part: str, text: str, message: str) -> Form | None:
+        choice, topic = parse_choice(text), self._args.topic
+        if not text.startswith("subject:") and (kind := SCHEMA_TYPES.get(os.path.splitext(text)[1].lower())):
+            content = self._content(kind, text, os.path.dirname(text), (text,))
+            if message and kind == "PROTOBUF":  # so that a wrong name registers nothing
+                Schema(0, kind, "", do_at_once(self._registry.schemas.codecs_of(content))).form(message)
+            choice = {"id": self._ask(f"{topic}-{part}", "/versions", content)["id"]}
+        if choice is None:
+            if message:
+                raise ValueError(f"--{part}-message needs a schema")
+            return None
+        return do_at_once(find_form(self._registry.schemas.fresh(), topic, part, choice | {"message": message}))
+
+    def _content(self, kind: str, path: str, folder: str, outer: tuple[str, ...]) -> dict[str, Any]:
+        """For a registration. As in Confluent's serializers, an imported file has the subject of its name."""
+        with open(path, "rb") as file:
+            text = decode_text(file.read(), path)
+        references = []
+        for name in _IMPORT.findall(text) if kind == "PROTOBUF" else ():
+            if (imported := os.path.join(folder, name)) in outer:
+                raise ValueError(f"{name} imports itself")
+            if name.startswith(_BUILT_IN):
+                continue
+            if os.path.exists(imported):
+                content = self._content(kind, imported, folder, (*outer, imported))
+                self._ask(name, "/versions", content)
+                stored = self._ask(name, "", content)
+            else:
+                stored = self._ask(name, "/versions/latest")
+            references.append({"name": name, "subject": name, "version": stored["version"]})
+        return {"schemaType": kind, "schema": text, "references": references}
+
+    def _ask(self, subject: str, rest: str, body: dict[str, Any] | None = None) -> Any:
+        return do_at_once(self._registry.schemas.fresh().ask(f"/subjects/{quote(subject, safe='')}{rest}", body))

@@ -1,0 +1,115 @@
+"""Reads the file of `--seed`."""
+
+from __future__ import annotations
+
+import json
+import os
+import tomllib
+from collections.abc import Mapping
+from datetime import date, time
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.control.seeding import Seed
+from klamm.control.topics import NewTopic
+from klamm.launch.spec import setting_texts
+from klamm.schemas.exact_json import Number
+from klamm.schemas.record_json import LENIENT, PARTS, SCHEMA_TYPES, from_object
+from klamm.system.text_files import decode_text
+
+if TYPE_CHECKING:
+    from klamm.client.producing import NewRecord
+
+_TOPIC_KEYS: Final = {
+    "name": str,
+    "partitions": int,
+    "replication_factor": int,
+    "config": dict,
+    "records": list,
+    **{f"{part}_schema": str | dict for part in PARTS},
+}
+_SCHEMA_KEYS: Final = {"subject": str, "type": str, "schema": str | dict | list, "file": str, "references": list}
+_EXPECTED: Final = {str: "a string", int: "a number from 1", dict: "a table", list: "a list"}
+
+
+def read_seed(path: str) -> Seed:
+    """Raises ValueError, OSError."""
+    try:
+        text = _text_of(path)
+        content = LENIENT.decode(text) if text.lstrip().startswith("{") else tomllib.loads(text, parse_float=_number)
+        _check(content, {"topics": list, "schemas": list}, "the file")
+        topics: dict[str, NewTopic] = {}
+        records: dict[str, list[NewRecord | dict[str, Any]]] = {}
+        for number, row in enumerate(content.get("topics", ()), 1):
+            _check(row, _TOPIC_KEYS, f"topic {number}", "name")
+            if (name := row["name"]) in topics:
+                raise ValueError(f"topic {name} is declared twice")
+            counts = row.get("partitions", -1), row.get("replication_factor", -1)
+            topics[name] = NewTopic(name, *counts, setting_texts(row.get("config", {})))
+            if rows := row.get("records"):
+                records[name] = [_record(row, index, each) for index, each in enumerate(rows, 1)]
+        folder = os.path.dirname(path)
+        schemas = [_schema(number, row, folder) for number, row in enumerate(content.get("schemas", ()), 1)]
+    except (ValueError, RecursionError) as error:
+        raise ValueError(f"--seed {path}: {error}") from None
+    return Seed(list(topics.values()), records, schemas)
+
+
+def _text_of(path: str) -> str:
+    with open(path, "rb") as file:
+        return decode_text(file.read())
+
+
+def _check(row: Any, kinds: Mapping[str, Any], what: str, required: str | None = None) -> None:
+    if not isinstance(row, dict):
+        raise ValueError(f"{what} must be a table with the keys {', '.join(kinds)}")
+    if required is not None and required not in row:
+        raise ValueError(f"{what} needs a {required}")
+    for key, value in row.items():
+        if key not in kinds:
+            raise ValueError(f"{what} has the unknown key {key!r}; the keys are {', '.join(kinds)}")
+        if not isinstance(value, kinds[key]) or (kinds[key] is int and (value is True or value < 1)):
+            raise ValueError(f"{key} of {what} must be {_EXPECTED.get(kinds[key], 'a string or a table')}")
+
+
+def _number(text: str) -> Number:
+    """A float of TOML with its digits, as JSON writes it."""
+    plain = text.replace("_", "").removeprefix("+")
+    return Number("NaN" if "nan" in plain else plain.replace("inf", "Infinity"))
+
+
+def _record(topic: dict[str, Any], number: int, row: Any) -> NewRecord | dict[str, Any]:
+    try:
+        # TOML has no null: a record with only a key is a tombstone.
+        line: dict[str, Any] = _with_texts({"value": None, **row} if isinstance(row, dict) else {"value": row})
+        for part in PARTS:
+            if line.get(part) is not None and f"{part}_schema" in topic:
+                line.setdefault(f"{part}_schema", topic[f"{part}_schema"])
+        if all(line.get(f"{part}_schema") in (None, "none") for part in PARTS):
+            return from_object(line)
+        from klamm.schemas.record_values import choice_in
+
+        for part in PARTS:
+            choice_in(line, part)
+        from_object(line | dict.fromkeys((*PARTS, "key_schema", "value_schema")))
+    except (ValueError, TypeError) as error:
+        raise ValueError(f"record {number} of {topic['name']}: {error}") from None
+    return line
+
+
+def _with_texts(value: Any) -> Any:
+    """JSON has the dates and times of TOML as texts."""
+    if isinstance(value, dict):
+        return {name: _with_texts(item) for name, item in value.items()}
+    if isinstance(value, list):
+        return [_with_texts(item) for item in value]
+    return value.isoformat() if isinstance(value, date | time) else value
+
+
+def _schema(number: int, row: Any, folder: str) -> tuple[str, dict[str, Any]]:
+    _check(row, _SCHEMA_KEYS, f"schema {number}", "subject")
+    if ("schema" in row) == ("file" in row):
+        raise ValueError(f"schema {number} needs either a schema or a file")
+    schema = _text_of(os.path.join(folder, row["file"])) if "file" in row else row["schema"]
+    kind = row.get("type") or SCHEMA_TYPES.get(os.path.splitext(row.get("file", ""))[1].lower(), "AVRO")
+    text = schema if isinstance(schema, str) else json.dumps(schema, default=str)
+    return row["subject"], {"schemaType": kind.upper(), "schema": text, "references": row.get("references", [])}

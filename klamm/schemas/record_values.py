@@ -1,0 +1,166 @@
+"""Lines of JSON whose keys and values are described by schemas, for commands and controls.
+
+`key_schema` and `value_schema` of a line name the schemas; with null, a part is as in `record_json.py`.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from klamm.schemas.exact_json import write_exact
+from klamm.schemas.lookup import Form, NoSchemaError, Schemas, naming_header
+from klamm.schemas.record_json import PARTS, DecodedRecord, as_base64, from_base64, from_object
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from klamm.client.producing import NewRecord
+    from klamm.kproto.records import Headers
+    from klamm.runtime.steps import Work
+
+_NOT_FOUND: Final = 404
+_CHOICE: Final = {"id": int, "context": str, "subject": str, "version": int, "message": str, "base64": str}
+"""The fields of an object that names a schema."""
+
+
+class Decoded(NamedTuple):
+    """A key or value. Without a `schema`, `content` is its bytes, and `error` is why, if it names a schema."""
+
+    content: Any
+    schema: dict[str, Any] | None = None
+    error: str | None = None
+
+
+def decode_record(
+    schemas: Schemas,
+    topic: str,
+    partition: int,
+    offset: int,
+    timestamp: int,
+    key: bytes | None,
+    value: bytes | None,
+    headers: Headers,
+) -> Work[DecodedRecord]:
+    """Raises NoSchemaError if the registry fails or refuses."""
+    keyed = yield from decode(schemas, topic, "key", key, headers)
+    valued = yield from decode(schemas, topic, "value", value, headers)
+    error = "; ".join(filter(None, (keyed.error, valued.error))) or None
+    contents = keyed.content, valued.content
+    return DecodedRecord(topic, partition, offset, timestamp, *contents, headers, keyed.schema, valued.schema, error)
+
+
+def decode(schemas: Schemas, topic: str, part: str, data: bytes | None, headers: Headers) -> Work[Decoded]:
+    """The same for its "key" or its "value"."""
+    try:
+        form = yield from schemas.of_record(topic, part, data, headers)
+        if form is None or data is None:
+            return Decoded(data)
+        content = yield from schemas.convert(lambda: form.read(data, is_readable=True), len(data))
+    except ValueError as error:
+        if isinstance(error, NoSchemaError) and error.status != _NOT_FOUND:
+            raise
+        return Decoded(data, None, f"the {part} is not decoded: {error}")
+    schema: dict[str, Any] = {"id": form.schema.id}
+    if form.schema.context:
+        schema["context"] = form.schema.context.strip(":")
+    if form.schema.kind == "PROTOBUF":
+        schema["message"] = form.codec.name
+    # A value can have several encodings, and Protobuf can have fields that the schema lacks.
+    with suppress(ValueError):
+        if (yield from schemas.convert(lambda: form.write(content), len(data))) == data:
+            return Decoded(content, schema)
+    return Decoded(content, schema | {"base64": as_base64(data)})
+
+
+def parse_choice(text: str) -> dict[str, Any] | None:
+    """`latest`, an id, or a subject with an optional `@VERSION`, as an object; None for `none`."""
+    if text in ("latest", "none"):
+        return {} if text == "latest" else None
+    if re.fullmatch("[0-9]{1,18}", text):
+        return {"id": int(text)}
+    found = re.fullmatch("(?:subject:)?(.*?)(?:@([0-9]{1,9}))?", text, re.DOTALL)
+    assert found is not None
+    return {"subject": found[1]} | ({"version": int(found[2])} if found[2] else {})
+
+
+def choice_in(row: Mapping[str, Any], part: str) -> dict[str, Any] | None:
+    """The schema that a line names for a part. Raises ValueError."""
+    choice = row.get(f"{part}_schema")
+    if choice is None or isinstance(choice, str) or type(choice) is int:
+        return None if choice is None else parse_choice(str(choice))
+    is_valid = isinstance(choice, dict) and all(type(value) is _CHOICE.get(name) for name, value in choice.items())
+    if not is_valid or (choice.keys() & {"subject", "version"} and choice.keys() & {"id", "context"}):
+        raise ValueError(
+            f'"{part}_schema" must be "latest", an id, a subject, or an object with "id" and "context" or with '
+            '"subject" and "version", and "message"'
+        )
+    return dict(choice)
+
+
+def find_form(schemas: Schemas, topic: str, part: str, choice: Mapping[str, Any]) -> Work[Form]:
+    """By default, that of the latest version of the topic's subject. Raises ValueError."""
+    subject = choice.get("subject", f"{topic}-{part}")
+    if not subject:
+        raise ValueError("the subject is empty")
+    if "id" in choice:
+        context = choice.get("context", "").strip(":.")
+        schema = yield from schemas.with_id(choice["id"], f":.{context}:" if context else subject)
+    else:
+        schema, _ = yield from schemas.of_subject(subject, choice.get("version"))
+    message = choice.get("message", "")
+    if message and schema.kind != "PROTOBUF":
+        raise ValueError(f"schema {schema.id} is not Protobuf, so it has no message {message}")
+    return schema.form(message)
+
+
+def encode(schemas: Schemas, topic: str, row: Any, forms: Mapping[str, Form | None] = {}) -> Work[NewRecord]:
+    """The record of a line. Raises ValueError.
+
+    `forms`: by part, in place of the schemas that the line names; they also apply if it has no field for one.
+    """
+    fields = {f"{part}_schema" for part in PARTS}
+    if not isinstance(row, dict):
+        return from_object(row)
+    chosen = {part: choice for part in PARTS if (choice := choice_in(row, part)) is not None}
+    chosen |= {part: {} for part in forms if f"{part}_schema" not in row and row.get(part) is not None}
+    chosen = {part: choice for part, choice in chosen.items() if forms.get(part, True) is not None and part in row}
+    record = from_object({name: None if name in chosen or name in fields else value for name, value in row.items()})
+    for part, choice in chosen.items():
+        try:
+            form = forms.get(part) or (yield from find_form(schemas, topic, part, choice))
+        except ValueError as error:
+            error.args = (f"{part}_schema: {error}",)
+            raise
+        if naming_header(part, record.headers):
+            record, form = yield from _beside_header(schemas, topic, part, record, form)
+        data = yield from _written(schemas, form, part, row[part], choice.get("base64"))
+        record = record._replace(key=data) if part == "key" else record._replace(value=data)
+    return record
+
+
+def _beside_header(
+    schemas: Schemas, topic: str, part: str, record: NewRecord, form: Form
+) -> Work[tuple[NewRecord, Form]]:
+    """A header that names this schema replaces the prefix. One that names another would mislead readers."""
+    with suppress(ValueError):
+        named = yield from schemas.of_record(topic, part, b"", record.headers)
+        if named is not None and (named.schema[:3], named.codec.name) == (form.schema[:3], form.codec.name):
+            return record, named
+    headers = tuple(header for header in record.headers if header[0] != f"__{part}_schema_id")
+    return record._replace(headers=headers), form
+
+
+def _written(schemas: Schemas, form: Form, part: str, content: Any, original: str | None) -> Work[bytes]:
+    """The `original` bytes, unless the content or its schema is another one now."""
+    text = write_exact(content)
+    if original is not None and (data := from_base64(original)).startswith(form.prefix):
+        with suppress(ValueError):
+            if (yield from schemas.convert(lambda: write_exact(form.read(data, is_readable=True)), len(data))) == text:
+                return data
+    try:
+        return (yield from schemas.convert(lambda: form.write(content), len(text)))
+    except ValueError as error:
+        reason = str(error)
+        raise ValueError(part + (reason[5:] if re.match(r"value[.\[:]", reason) else f": {reason}")) from None

@@ -1,0 +1,242 @@
+"""`klamm produce` and `klamm consume` with a Schema Registry."""
+
+import json
+import subprocess
+import sys
+import threading
+from base64 import b64encode
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from urllib.request import Request, urlopen
+from uuid import UUID
+
+import pytest
+
+from compat.features.commands.in_process import klamm
+from compat.harness.ports import free_port
+from klamm.testing import Cluster
+
+DECIMAL = {"type": "bytes", "logicalType": "decimal", "precision": 20, "scale": 2}
+FIELDS = {"id": "long", "total": DECIMAL, "day": {"type": "int", "logicalType": "date"}}
+ORDER = {"type": "record", "name": "Order", "fields": [{"name": name, "type": kind} for name, kind in FIELDS.items()]}
+LINE = '{"id":9007199254740993,"total":"12345678901234567.89","day":"2026-12-24"}\n'
+FILES = {
+    "order.avsc": json.dumps(ORDER),
+    "text.AVSC": '["null", "string"]',
+    "price.json": '{"type": "object", "properties": {"price": {"type": "number"}}}',
+    "shop.proto": 'syntax = "proto3";\nimport "party.proto";\nmessage A { int32 n = 1; }\nmessage B { Party by = 1; }',
+    "party.proto": 'syntax = "proto3"; message Party { string name = 1; }',
+}
+
+
+@pytest.fixture(scope="module")
+def running() -> Iterator[Cluster]:
+    with Cluster(registry=True) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def cluster(running, monkeypatch, tmp_path) -> Cluster:
+    monkeypatch.setenv("KLAMM_BOOTSTRAP_SERVER", running.bootstrap_servers)
+    monkeypatch.setenv("KLAMM_REGISTRY", running.registry_url)
+    monkeypatch.chdir(tmp_path)
+    for name, text in FILES.items():
+        (tmp_path / name).write_text(text, encoding="utf-16" if name == "text.AVSC" else "utf-8")
+    return running
+
+
+def run(command, stdin=""):
+    done = klamm(*command.split(), stdin=stdin)
+    assert (done.status, done.err) == (0, "")
+    return done.out
+
+
+def ask(cluster, path, schema=None, kind="AVRO"):
+    body = schema and json.dumps({"schema": schema, "schemaType": kind}).encode()
+    with urlopen(Request(cluster.registry_url + path, body, {"Content-Type": "application/json"})) as response:
+        return json.load(response)
+
+
+def prefix_of(cluster, subject, version="latest"):
+    return b"\0" + ask(cluster, f"/subjects/{subject}/versions/{version}")["id"].to_bytes(4, "big")
+
+
+def stored(cluster, topic):
+    return [record[3:] for record in cluster.records(topic)]
+
+
+def raw(data):
+    return None if data is None else {"base64": b64encode(data).decode()}
+
+
+def test_the_ways_to_name_a_schema(cluster):
+    run("produce ways --value-schema order.avsc", f"{LINE}\n")
+    first = prefix_of(cluster, "ways-value")
+    optional = {"name": "note", "type": "string", "default": ""}
+    ask(cluster, "/subjects/ways-value/versions", json.dumps(ORDER | {"fields": [*ORDER["fields"], optional]}))
+    second = prefix_of(cluster, "ways-value")
+    for option in ("", "latest", int.from_bytes(first), "ways-value@1", "subject:ways-value"):
+        run(f"produce ways {f'--value-schema {option}' if option else ''}", LINE)
+    run("produce ways --json", f'{{"value": {LINE[:-1]}}}')
+    run("produce ways --value-schema none", "plain")
+    values = [record.value for record in cluster.records("ways")]
+    assert [value[:5] for value in values] == [first, second, second, first, first, second, second, b"plain"]
+    assert values[0][5:] == bytes.fromhex("8280808080808020 10112210f47de98115 96c502")
+    assert run("consume ways -e -n 1") == LINE
+    assert run("consume ways -e -n 1 --registry=").encode(errors="surrogateescape") == values[0] + b"\n"
+
+
+def test_keys_and_a_protobuf_message_with_an_import(cluster):
+    lines = '"a"|{"by":{"name":"Zoë"}}\n|{}\nnull|\n'
+    run("produce keyed -K | -Z --key-schema text.AVSC --value-schema shop.proto --value-message B", lines)
+    key, value = prefix_of(cluster, "keyed-key"), prefix_of(cluster, "keyed-value") + b"\2\2"
+    expected = [(key + b"\2\2a", value + b"\n\6\n\4Zo\xc3\xab"), (None, value), (key + b"\0", None)]
+    assert [record[1:3] for record in stored(cluster, "keyed")] == expected
+    assert run("consume keyed -e -K |") == lines
+    run('produce keyed -k "a"', '{"n": 1}')
+    assert stored(cluster, "keyed")[-1][1:3] == (expected[0][0], value[:5] + b"\0\x08\1")
+
+
+def test_a_copy_has_the_same_records(cluster):
+    for subject, name, kind in (
+        ("t", "text.AVSC", "AVRO"),
+        ("j", "price.json", "JSON"),
+        ("p", "party.proto", "PROTOBUF"),
+    ):
+        ask(cluster, f"/subjects/{subject}/versions", FILES[name], kind)
+    ask(cluster, "/subjects/copy-value/versions", '"string"')
+    text, price, party = (prefix_of(cluster, subject) for subject in "tjp")
+    guid = b"\1" + UUID(ask(cluster, "/subjects/t/versions/1")["guid"]).bytes
+    values = [
+        None, b"", b"null", b"\xff", bytes(8), b'{"base64":"AA=="}', text + b"\0", text + b"\2\0",
+        price + b'{"price":1.10,"n":1e400}', price + b'{"base64":"AA=="}', party + b"\0",
+        price + b'{ "price": 1 }', price + b'{"price":"invalid"}', party + b"\0\x10\1\n\1a", text + b"\2\x7e",
+    ]  # fmt: skip
+    rows = [{"key": raw(value), "value": raw(value)} for value in values]
+    rows.append({"value": raw(b"\2\2h"), "headers": {"__value_schema_id": raw(guid)}})
+    run("produce source --json", "\n".join(map(json.dumps, rows)))
+    lines = run("consume source -e --json")
+    shown = [json.loads(line, parse_float=str) for line in lines.splitlines()]
+    assert [row["value"] for row in shown[6:11]] == [
+        None,
+        "",
+        {"price": "1.10", "n": "1e400"},
+        raw(b"\0"),
+        {"name": ""},
+    ]
+    assert [number for number, row in enumerate(shown) if "base64" in (row["value_schema"] or ())] == [11, 12, 13]
+    assert [number for number, row in enumerate(shown) if "error" in row] == [14]
+    assert shown[15]["value"] == "h"
+    run("produce copy --json", lines + run("consume source -e --json --registry="))
+    assert stored(cluster, "copy") == stored(cluster, "source") * 2
+    # An edited value counts, and so does a schema of the command line.
+    run("produce edited --json", json.dumps(json.loads(lines.splitlines()[11]) | {"value": {"price": 2}}))
+    run("produce edited --json --value-schema copy-value", lines.splitlines()[15])
+    expected = [(price + b'{"price":2}', ()), (prefix_of(cluster, "copy-value") + b"\2h", ())]
+    assert [record[2:] for record in stored(cluster, "edited")] == expected
+    done = klamm("consume", "source", "-e")
+    assert (done.status, done.err.count("\n")) == (0, 1)
+    assert done.err.startswith("klamm: source-0, offset 14: the value is not decoded: ")
+
+
+def test_a_schema_of_another_context(cluster):
+    for number in range(2):
+        ask(cluster, f"/subjects/:.team:s{number}/versions", ['"boolean"', '"double"'][number])
+    ask(cluster, "/subjects/:.team:ours-value/versions", '"double"')
+    run("produce ours --value-schema :.team:ours-value", "0.5")
+    line = run("consume ours -e --json")
+    assert json.loads(line).items() >= {"value": 0.5, "value_schema": {"id": 2, "context": ".team"}}.items()
+    run("produce theirs --json", line)
+    assert stored(cluster, "theirs") == stored(cluster, "ours")
+
+
+def test_json_keeps_its_digits_without_a_registry(cluster):
+    value = '{"a":12345678901234567.890,"b":[1e400,-0,1.0,NaN],"c":%s}' % ("9" * 5000)
+    run("produce digits --json --registry=", f'{{"key": 0.10, "value": {value}, "headers": {{"h": 1E2}}}}')
+    assert stored(cluster, "digits")[0][1:] == (b"0.10", value.encode(), (("h", b"1E2"),))
+
+
+@pytest.mark.parametrize(
+    ("options", "stdin", "message"),
+    [
+        ("--value-schema order.avsc", LINE.replace('"2026-12-24"', "true"), "line 1: value.day: expected"),
+        ("--value-schema order.avsc", "\n\nhello", "line 3: value: invalid JSON"),
+        ("--value-schema none --key-schema order.avsc -K |", '{"id":"x"}|v', "line 1: key.id: expected"),
+        ("--key-schema order.avsc -k abc", "v", "--key: invalid JSON"),
+        ("--value-schema none.avsc", "1", "none.avsc: No such file"),
+        ("--value-schema 9999", "1", "--value-schema 9999: There is no schema with id 9999"),
+        ("--value-schema other@2", "1", "--value-schema other@2: Subject 'other' not found"),
+        ("--value-schema party.proto --value-message C", "{}", "has no message C; it has Party"),
+        ("--value-schema order.avsc --value-message C", "{}", "is not Protobuf"),
+        ("--json", '{"value": 1, "value_schema": {"idd": 1}}', 'line 1: "value_schema" must be'),
+        ("--json", '{"value": 1, "key": 1, "key_schema": 9999}', "line 1: key_schema: There is no schema"),
+        ("--json", '{"value": NaN}', "line 1: invalid JSON"),
+        ("--json --registry=", '{"value": 1, "value_schema": {"id": 1}}', 'line 1: "value_schema" needs --registry'),
+        ("--value-schema 1 --registry=", "1", "--value-schema requires --registry"),
+        ("--registry URL", "1", "-value: pass --value-schema"),
+        ("--registry URL/wrong", "1", "/wrong is not a Schema Registry"),
+        ("--registry ftp://a:secret@b", "1", "--registry must be a URL such as http://127.0.0.1:8081, not 'b'"),
+        ("--registry http://a:secret@127.0.0.1:FREE", "1", "no Schema Registry responds: http://127.0.0.1:"),
+    ],
+)
+def test_errors(cluster, tmp_path, options, stdin, message):
+    words = options.replace("URL", cluster.registry_url).replace("FREE", str(free_port())).split()
+    topic = f"errors-{abs(hash((options, stdin)))}"
+    cluster.create_topic(topic)
+    done = klamm("produce", topic, *words, stdin=stdin)
+    assert (done.status, done.err.count("\n")) == (2, 1)
+    assert message in done.err
+    assert cluster.records(topic) == []
+
+
+def test_the_user_and_tls_of_the_broker(cluster, tmp_path):
+    with Cluster(secure="tls,plain", registry=True) as secured:
+        (tmp_path / "client.properties").write_text(secured.client_properties)
+        urls = f"https://127.0.0.1:{free_port()},{secured.registry_url}"
+        options = f"-b {secured.bootstrap_servers} --command-config client.properties --registry {urls}"
+        run(f"produce t --value-schema order.avsc {options}", LINE)
+        assert run(f"consume t -e {options}") == LINE
+        (tmp_path / "client.properties").write_text(f"{secured.client_properties}\nbasic.auth.user.info=a:b")
+        done = klamm(*f"consume t -e {options}".split())
+        assert (done.status, "status 401" in done.err) == (1, True)
+
+
+@pytest.mark.parametrize(
+    ("settings", "user", "expected"),
+    [
+        ("schema.registry.basic.auth.user.info=key:s", "", "Basic a2V5OnM="),
+        ("bearer.auth.token=abc", "", "Bearer abc"),
+        ("", "key:s%40@", "Basic a2V5OnNA"),
+    ],
+)
+def test_another_registry(cluster, tmp_path, settings, user, expected):
+    """It has a path, users of its own, and no contexts for them."""
+    responses = {"/sr/schemas/types": (200, ["AVRO"]), "/sr/schemas/ids/77": (200, {"schema": '"int"'})}
+    seen = set()
+
+    class Registry(BaseHTTPRequestHandler):
+        def do_GET(self):
+            seen.add(self.headers["Authorization"])
+            status, body = responses.get(self.path, (403, {"message": "denied"}))
+            self.send_response_only(status)
+            self.end_headers()
+            self.wfile.write(json.dumps(body).encode())
+
+    (tmp_path / "client.properties").write_text(settings)
+    run("produce other --json", json.dumps({"value": raw(b"\0\0\0\0\x4d\x0e")}))
+    with HTTPServer(("127.0.0.1", 0), Registry) as server:
+        thread = threading.Thread(target=server.serve_forever, args=(0.01,))
+        thread.start()
+        try:
+            url = f"http://{user}127.0.0.1:{server.server_port}/sr/"
+            assert run(f"consume other -e -n 1 --command-config client.properties -r {url}") == "7\n"
+        finally:
+            server.shutdown()
+            thread.join()
+    assert seen == {expected}
+
+
+def test_nothing_for_schemas_is_imported_without_a_registry():
+    code = "import sys, klamm.cli.commands.consume, klamm.cli.commands.produce; print(*sys.modules)"
+    imported = subprocess.check_output([sys.executable, "-c", code], text=True).split()
+    assert {"klamm.schemas.lookup", "http.client", "fastavro", "jsonschema", "google.protobuf"}.isdisjoint(imported)
