@@ -10,8 +10,8 @@ NAME_LENGTH_MAX: Final = 1000
 """Of a full name. Each type in a namespace repeats it."""
 CHANGES_MAX: Final = 1000
 """A type that is used in many places has its changes in each, and their number can double with each level."""
-STEPS_MAX: Final = 3_000_000
-"""Of one comparison, or of the checks of one schema. A schema of 1 MiB takes a tenth of them."""
+STEPS_MAX: Final = 1_000_000
+"""Of one comparison, or of the checks of one schema. A schema of 1 MiB takes up to half of them."""
 
 
 class InvalidSchemaError(ValueError):

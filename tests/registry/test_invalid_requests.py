@@ -67,3 +67,24 @@ def test_a_version_with_too_many_digits_is_invalid() -> None:
 )
 def test_lookups_and_compatibility_tests_change_nothing(method: str, path: str, changes: bool) -> None:
     assert Registry().api.changes(Request(method, path)) == changes
+
+
+def test_a_wrong_method_gets_the_allowed_ones() -> None:
+    response = Registry().request("PUT", "/subjects/a/versions")
+    assert (response.status, list(response.headers)) == (405, [("Allow", "GET,HEAD,OPTIONS,POST")])
+
+
+def test_the_latest_version_is_never_a_deleted_one() -> None:
+    registry = Registry()
+    for text in ('"int"', '"long"'):
+        registry.request("POST", "/subjects/a/versions", {"schema": text})
+    registry.request("DELETE", "/subjects/a/versions/2")
+    assert registry.json("GET", "/subjects/a/versions/latest?deleted=true")["version"] == 1
+    assert registry.json("GET", "/subjects/a/versions/2?deleted=true")["deleted"] is True
+
+
+def test_the_strict_names_of_avro_can_be_turned_off() -> None:
+    registry, body = Registry(), {"schema": '{"type": "fixed", "name": "my-co.F", "size": 1}'}
+    assert "Illegal character in: my-co" in registry.json("POST", "/subjects/a/versions", body)["message"]
+    assert registry.json("PUT", "/config/a", {"validateNewSchemas": False}) == {"validateNewSchemas": False}
+    assert registry.json("POST", "/subjects/a/versions", body)["id"] == 1

@@ -42,7 +42,8 @@ def parse_avro(text: str, names: dict[str, AvroSchema] | None = None, *, is_new:
 def _check_new(types: Iterable[AvroSchema]) -> None:
     defaults = Defaults()
     for named in types:
-        for name in (*named.full_name.split("."), *named.symbols, *named.fields_by_name):
+        aliases = [alias.rpartition(".")[2] for alias in named.aliases]
+        for name in (*named.full_name.split("."), *aliases, *named.symbols, *named.fields_by_name):
             if not (name.isascii() and name.isidentifier()):
                 raise AvroError(
                     f"Illegal character in: {name or named.full_name}; "

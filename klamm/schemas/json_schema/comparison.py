@@ -139,14 +139,20 @@ class Comparison:
             pair = (many[right], few[left]) if is_swapped else (few[left], many[right])
             return not self.compare(*pair, path)
 
-        places = {key: index for index, part in enumerate(many) for key in self._likenesses(part)}
-        guesses = [[places[key] for key in self._likenesses(part) if key in places] for part in few]
+        places: dict[Hashable, int | None] = {}
+        for index, part in enumerate(many):
+            for mark in self._marks(part):
+                places[mark] = None if mark in places else index
+        guesses = [[place for place in map(places.get, self._marks(part)) if place is not None][:3] for part in few]
         return matches_all(guesses, len(many), fits)
 
-    def _likenesses(self, part: Node) -> list[Hashable]:
-        """What a part most likely shares with its other version."""
-        names = [(name, self._number(part.value(name))) for name in ("const", "title") if part.value(name) is not None]
-        return [(part.kind, self._number(part.tree)), *names]
+    def _marks(self, part: Node) -> list[Hashable]:
+        """What a part may share with its other version, and with no other part."""
+        properties = part.value("properties") or {}
+        self._work.take(len(properties) // 4)
+        values = [(name, part.value(name)) for name in ("const", "title") if part.value(name) is not None]
+        marks = [(name, self._number(value)) for name, value in ((part.kind, part.tree), *values, *properties.items())]
+        return [*marks, *properties]
 
     def _number(self, value: Any) -> int:
         """The same number for equal values."""

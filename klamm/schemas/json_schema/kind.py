@@ -21,7 +21,7 @@ def parse(text: str, referenced: Sequence[Referenced], is_new: bool) -> JsonSche
     except ValueError as error:
         raise InvalidSchemaError(f"invalid JSON: {error}") from None
     others = {item.name: item.schema.documents for item in referenced if isinstance(item.schema, JsonSchema)}
-    schema = JsonSchema(tree, Documents(tree, others))
+    schema = JsonSchema(text, tree, Documents(tree, others))
     if is_new:
         check_new(tree, schema.documents)
     return schema
@@ -30,8 +30,8 @@ def parse(text: str, referenced: Sequence[Referenced], is_new: bool) -> JsonSche
 class JsonSchema:
     """A `ParsedSchema`."""
 
-    def __init__(self, tree: Any, documents: Documents) -> None:
-        self._tree, self.documents = tree, documents
+    def __init__(self, source: str, tree: Any, documents: Documents) -> None:
+        self._source, self._tree, self.documents = source, tree, documents
 
     @cached_property
     def node(self) -> Node:
@@ -52,7 +52,7 @@ class JsonSchema:
         return self.text
 
     def former_text(self, *, is_normal: bool) -> str:
-        return write_json(read_json(self.text), is_sorted=is_normal)
+        return write_json(read_json(self._source), is_sorted=is_normal)
 
     def formatted(self, form: str) -> str:
         return self.text

@@ -31,9 +31,20 @@ _NUMBERS: Final = frozenset({"maximum", "minimum", "multipleOf"})
 _COUNTS: Final = frozenset({"maxItems", "maxLength", "maxProperties", "minItems", "minLength", "minProperties"})
 _DEFINITIONS: Final = ("$defs", "definitions")
 _KINDS: Final = {
-    "required": (list, "an array of names, in the schema of the object"),
-    "uniqueItems": (bool, "a boolean"),
-    **dict.fromkeys(("description", "format", "title"), (str, "a string")),
+    "required": (list, 4, "an array of names, in the schema of the object"),
+    "uniqueItems": (bool, 4, "a boolean"),
+    **dict.fromkeys(("description", "format", "title"), (str, 4, "a string")),
+    "$id": (str, 6, "a string"),
+    **dict.fromkeys(("readOnly", "writeOnly"), (bool, 7, "a boolean")),
+    "deprecated": (bool, 2019, "a boolean"),
+}
+"""The type of a keyword's value, the first draft that has it, and its description."""
+_DRAFTS: Final = {
+    "draft-04": 4,
+    "json-schema.org/schema": 4,
+    "draft-06": 6,
+    "draft/2019-09": 2019,
+    "draft/2020-12": 2020,
 }
 _DEPTH_MAX: Final = 200
 _BROKEN_PATTERNS: Final = ("unterminated", "unbalanced", "nothing to repeat")
@@ -45,7 +56,7 @@ _Path: TypeAlias = "tuple[_Path | None, str]"
 
 
 def check_new(tree: Any, documents: Documents) -> None:
-    """`check`, and what Confluent's registry refuses in the parts that a schema uses. Raises InvalidSchemaError."""
+    """`check`, and what Confluent's registry refuses in addition. Raises InvalidSchemaError."""
     level = [tree]
     for _ in range(_DEPTH_MAX):
         inner = (item for part in level for item in _items(part))
@@ -53,7 +64,8 @@ def check_new(tree: Any, documents: Documents) -> None:
     if level:
         raise InvalidSchemaError(f"Invalid JSON Schema: it is nested in more than {_DEPTH_MAX} levels")
     check(tree, documents)
-    draft = str(tree.get("$schema", "draft-07")) if isinstance(tree, dict) else ""
+    url = str(tree.get("$schema")) if isinstance(tree, dict) else ""
+    draft = next((number for part, number in _DRAFTS.items() if part in url), 7)
     waiting: list[tuple[_Path, Any]] = [((None, "#"), tree)]
     seen = set()
     while waiting:
@@ -61,7 +73,10 @@ def check_new(tree: Any, documents: Documents) -> None:
         if not isinstance(schema, dict) or id(schema) in seen:
             continue
         seen.add(id(schema))
-        if isinstance(schema.get("$ref"), str):
+        if draft > 7:  # all parts count, and not only those that are used
+            _check_kinds(path, schema, draft)
+            waiting += _inner(path, schema)
+        elif isinstance(schema.get("$ref"), str):
             target, owner = documents.find(schema["$ref"])
             waiting += [((None, schema["$ref"]), target)] if owner is documents else []
         else:
@@ -73,19 +88,16 @@ def _items(value: Any) -> Iterable[Any]:
     return value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
 
 
-def _check_kinds(path: _Path, schema: dict[str, Any], draft: str) -> None:
-    for name, (kind, words) in _KINDS.items():
-        if name in schema and not isinstance(schema[name], kind):
-            raise _invalid((path, name), f"must be {words}")
-    for name in _COUNTS & schema.keys():
-        if _is_number(schema[name]) and schema[name] % 1:
-            raise _invalid((path, name), "must be an integer")
-    for name in ("exclusiveMaximum", "exclusiveMinimum"):
-        is_flag = isinstance(schema.get(name), bool)
-        if name in schema and not is_flag and "draft-04" in draft:
-            raise _invalid((path, name), "must be a boolean in draft 4")
-        if is_flag and any(later in draft for later in ("draft-06", "draft-07", "draft/20")):
-            raise _invalid((path, name), "must be a number, unless $schema names draft 4")
+def _check_kinds(path: _Path, schema: dict[str, Any], draft: int) -> None:
+    for name, value in schema.items():
+        if name in _KINDS:
+            kind, since, words = _KINDS[name]
+            if draft >= since and not isinstance(value, kind):
+                raise _invalid((path, name), f"must be {words}")
+        elif name in _COUNTS and draft <= 7 and not (isinstance(value, int) and value < 1 << 31):
+            raise _invalid((path, name), "must be an integer of 32 bits")
+        elif name in ("exclusiveMaximum", "exclusiveMinimum") and isinstance(value, bool) != (draft == 4):
+            raise _invalid((path, name), "must be a boolean if $schema names draft 4, and otherwise a number")
 
 
 def check(tree: Any, documents: Documents) -> None:

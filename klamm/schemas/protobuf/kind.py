@@ -27,7 +27,7 @@ def parse(text: str, referenced: Sequence[Referenced], is_new: bool) -> Protobuf
 
         schema = ProtobufSchema(Names(read_descriptor(text), others), text)
         if is_new:
-            parse_proto(schema.text)  # a descriptor can have names that no file can
+            check(Names(parse_proto(schema.text), others))  # a descriptor can have what no file can
     else:
         schema = ProtobufSchema(Names(parse_proto(text), others))
     if is_new:

@@ -90,7 +90,7 @@ class Names:
         found = None if field.type in SCALARS or field.type == "map" else self.find(field.type, scope)
         if found is None or isinstance(found.type, Enum) or not found.type.is_map_entry():
             return field
-        key, value = found.type.fields
+        key, value = found.type.by_number()
         return Field(field.name, field.number, "map", "", key.type, value.type, field.options)
 
     @cached_property

@@ -327,7 +327,10 @@ class _Parser:
             self._fault("expected the name of an option")
         tokens.take()
         if tokens.peek() not in ("{", "["):
-            return Option(name, self._scalar())
+            value = self._scalar()
+            if not _is_scalar(value):
+                self._fault(f"expected a value, found {value!r}")
+            return Option(name, value)
         start, depth = tokens.position, 0
         while depth or tokens.position == start:
             token = tokens.take()
@@ -355,7 +358,7 @@ class _Parser:
             return self._option_fields(depth + 1)
         if not tokens.accept("["):
             value = self._scalar()
-            if not (value[-1].isalnum() or value[-1] in '"_.'):
+            if not _is_scalar(value):
                 raise _OptionError(f"expected a value, found {value!r}")
             return value
         items = []
@@ -384,3 +387,7 @@ class _Parser:
             if not tokens.accept(","):
                 tokens.accept(";")
         return fields
+
+
+def _is_scalar(token: str) -> bool:
+    return token[-1].isalnum() or token[-1] in '"_.'

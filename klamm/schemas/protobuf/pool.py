@@ -168,7 +168,10 @@ class _Writer:
         for inner, nested in zip(message.all_messages(), target.nested_type, strict=False):
             self._members(inner, nested, f"{scope}.{inner.name}")
         taken = {member.name.lower() if isinstance(member, Group) else member.name for member in message.members()}
-        members: list[Field | Group] = [*message.fields, *message.groups]
+        members: list[Field | Group] = [
+            *(message.by_number() if message.is_map_entry() else message.fields),
+            *message.groups,
+        ]
         rows = [(member, self._field(member, target, scope)) for member in members]
         for one_of in message.one_ofs:
             members = [*one_of.fields, *one_of.groups]
@@ -183,7 +186,8 @@ class _Writer:
             target.options.map_entry = True
         if not self._is_proto3:
             for item in (item for statement in message.extensions for item in statement.ranges):
-                target.extension_range.add(start=item.start, end=min(item.end, MAX) + 1)
+                if 0 < item.start <= min(item.end, MAX):
+                    target.extension_range.add(start=item.start, end=min(item.end, MAX) + 1)
         self._extends(message.extends, target.extension, scope)
 
     def _field(self, member: Field | Group, owner: Any, scope: str) -> descriptor_pb2.FieldDescriptorProto:
@@ -247,10 +251,11 @@ class _Writer:
             if found.name.startswith("google.protobuf."):
                 continue
             ranges = [item for statement in found.type.extensions for item in statement.ranges]
+            numbers = {member.number for member in found.type.members()}
             for field in extend.fields:
                 key = self._use(found), field.number
                 is_allowed = field.type != "map" and any(item.start <= field.number <= item.end for item in ranges)
-                if is_allowed and key not in self._loader.extensions:
+                if is_allowed and field.number not in numbers and key not in self._loader.extensions:
                     self._loader.extensions.add(key)
                     target = targets.add(extendee=key[0])
                     self._fill(field, target, scope)

@@ -158,11 +158,13 @@ class Message:
 
     def is_map_entry(self) -> bool:
         """Whether this is the entry of a map in the form that a descriptor has."""
-        return (
-            Option("map_entry", "true") in self.options
-            and [(item.name, item.number) for item in self.fields[:3]] == [("key", 1), ("value", 2)]
-            and self.fields[0].type in MAP_KEYS
-        )
+        if len(self.fields) != 2 or Option("map_entry", "true") not in self.options:
+            return False
+        key, value = self.by_number()
+        return (key.name, key.number, value.name, value.number) == ("key", 1, "value", 2) and key.type in MAP_KEYS
+
+    def by_number(self) -> list[Field]:
+        return sorted(self.fields, key=lambda item: item.number)
 
 
 @dataclass(slots=True)

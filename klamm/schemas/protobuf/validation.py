@@ -7,7 +7,7 @@ from typing import Final
 
 from klamm.schemas.parsed import InvalidSchemaError
 from klamm.schemas.protobuf.names import Names, top_names
-from klamm.schemas.protobuf.tree import MAP_KEYS, SCALARS, Enum, Extend, Field, Group, Message, Option
+from klamm.schemas.protobuf.tree import MAP_KEYS, MAX, SCALARS, Enum, Extend, Field, Group, Message, Option
 
 _INT32: Final = range(-(1 << 31), 1 << 31)
 
@@ -17,6 +17,8 @@ def check(names: Names) -> None:
     file = names.file
     if file.fault:
         raise InvalidSchemaError(file.fault)
+    for part in file.package.split(".") if file.package else ():
+        _checked(part, "the package")
     _check_distinct(top_names(file), file.package or "the file")
     _check_distinct((service.name for service in file.services), file.package or "the file")
     _check_extends(file.extends, names, file.package)
@@ -26,6 +28,7 @@ def check(names: Names) -> None:
     for full_name, item, _ in names.own.values():
         if isinstance(item, Enum):
             for value in item.values:
+                _checked(value.name, full_name)
                 if value.number not in _INT32:
                     raise InvalidSchemaError(f"{full_name}: the number of {value.name} must have at most 32 bits")
         else:
@@ -35,6 +38,8 @@ def check(names: Names) -> None:
 def _check_message(message: Message, names: Names, full_name: str) -> None:
     _check_distinct(top_names(message), full_name)
     _check_distinct((member.name for member in message.members()), full_name)
+    for one_of in message.one_ofs:
+        _checked(one_of.name, full_name)
     _check_extends(message.extends, names, full_name)
     numbers: dict[int, Field | Group] = {}
     for member in message.members():
@@ -56,8 +61,9 @@ def _check_extends(extends: Iterable[Extend], names: Names, scope: str) -> None:
 
 
 def _check_member(member: Field | Group, names: Names, scope: str) -> None:
-    if member.number <= 0 or member.number not in _INT32:
-        raise InvalidSchemaError(f"{scope}: the number of field {member.name} must be positive, with at most 31 bits")
+    if not 0 < member.number <= MAX:
+        raise InvalidSchemaError(f"{scope}: the number of field {member.name} must be positive, and at most {MAX}")
+    _checked(member.name, scope)
     if isinstance(member, Group):
         return
     if member.type == "map" and member.key not in MAP_KEYS:
@@ -77,4 +83,10 @@ def _check_distinct(names: Iterable[str], where: str) -> None:
     for name in names:
         if name in seen:
             raise InvalidSchemaError(f"{name} is defined twice in {where}")
-        seen.add(name)
+        seen.add(_checked(name, where))
+
+
+def _checked(name: str, where: str) -> str:
+    if not (name.isascii() and name.isidentifier()):
+        raise InvalidSchemaError(f"{where}: the name {name!r} must match [A-Za-z_][A-Za-z0-9_]*")
+    return name
