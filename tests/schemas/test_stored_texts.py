@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 from typing import Any
 
 import pytest
@@ -45,10 +46,13 @@ def test_imported_messages_and_maps_are_compared_by_content() -> None:
 
 
 def test_a_descriptor_keeps_its_entries_in_place_and_its_tags() -> None:
+    """Also in a program that has the extensions of Confluent, whose class reads `params` as a map without an order."""
+    importlib.import_module("confluent_kafka.schema_registry.protobuf")
     text = """syntax = "proto3"; package d; message M {
         repeated .d.M.TagsEntry tags = 1
-            [(confluent.field_meta) = { params: [{value: "2", key: "scale"}], tags: ["PII"] }];
+            [(confluent.field_meta) = { params: [PARAMS, {value: "2", key: "scale"}], tags: ["PII"] }];
         message TagsEntry { option map_entry = true; string key = 1; string value = 2; } message Created {} }"""
+    text = text.replace("PARAMS", ", ".join(f'{{key: "{key}", value: ""}}' for key in "qwertzuiop"))
     first = parse("PROTOBUF", text, (), True)
     again = parse("PROTOBUF", first.formatted("serialized"), (), True)
     assert again.text == first.text

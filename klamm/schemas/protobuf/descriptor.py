@@ -9,7 +9,7 @@ from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto
 
 from klamm.schemas.parsed import InvalidSchemaError
 from klamm.schemas.protobuf.names import Names, joined
-from klamm.schemas.protobuf.options import write_options
+from klamm.schemas.protobuf.options import new_file, write_options
 from klamm.schemas.protobuf.strings import unescaped, without_quotes
 from klamm.schemas.protobuf.tree import SCALARS, Enum, Extend, Field, Message, Range, Service, entry_of
 
@@ -30,7 +30,12 @@ class _Writer:
 
     def file(self) -> FileDescriptorProto:
         file = self._file
-        target = FileDescriptorProto(name=_FILE_NAME, package=file.package or None, syntax=file.syntax or None)
+        target = new_file()
+        target.name = _FILE_NAME
+        if file.package:
+            target.package = file.package
+        if file.syntax:
+            target.syntax = file.syntax
         for item in file.kept_imports():
             if self._names.imported(item.path) is not None:  # a client could not load any other
                 if item.kind:

@@ -11,7 +11,7 @@ from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto
 from google.protobuf.message import DecodeError
 
 from klamm.schemas.parsed import InvalidSchemaError
-from klamm.schemas.protobuf.options import read_options, text_of
+from klamm.schemas.protobuf.options import new_file, read_options, text_of
 from klamm.schemas.protobuf.strings import escaped
 from klamm.schemas.protobuf.tree import (
     Enum,
@@ -41,8 +41,10 @@ def read_descriptor(text: str, *, is_former: bool = False) -> File:
 
 
 def read_file(data: bytes, *, is_former: bool = False) -> File:
+    proto = new_file()
     try:
-        return _Reader(FileDescriptorProto.FromString(data), is_former).file()
+        proto.ParseFromString(data)
+        return _Reader(proto, is_former).file()
     except (DecodeError, UnicodeDecodeError):
         raise InvalidSchemaError("invalid descriptor: it is cut off, damaged or nested too deeply") from None
 

@@ -7,11 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import cache
 from typing import Any, Final
 
+from google.protobuf import descriptor_pb2
 from google.protobuf.descriptor import FieldDescriptor
+from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
+from google.protobuf.message_factory import GetMessageClass
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from klamm.kproto.codec_writer import write_uvarint
@@ -47,9 +51,22 @@ No generated class reads them: it would have to be in protobuf's default pool, a
 """
 
 
+def new_file() -> descriptor_pb2.FileDescriptorProto:
+    """Of a class that knows no extensions, whatever the program has imported: they would change the options' bytes."""
+    file: descriptor_pb2.FileDescriptorProto = _file_class()()
+    return file
+
+
+@cache
+def _file_class() -> Any:
+    pool = DescriptorPool()
+    pool.AddSerializedFile(descriptor_pb2.DESCRIPTOR.serialized_pb)
+    return GetMessageClass(pool.FindMessageTypeByName("google.protobuf.FileDescriptorProto"))
+
+
 def read_options(options: Message, is_former: bool) -> list[Option]:
     kind = options.DESCRIPTOR.name
-    given = {field.name: (field, value) for field, value in options.ListFields() if not field.is_extension}
+    given = {field.name: (field, value) for field, value in options.ListFields()}
     if is_former:
         names = [name for name in given if name in _FORMER and (kind, name) != ("EnumValueOptions", "debug_redact")]
     else:
