@@ -59,6 +59,9 @@ def test_they_keep_their_ids_in_further_subjects_and_after_a_deletion(registry: 
         assert identity(registry.json("POST", path + row["query"], row["body"])) == (row["json"]["id"], 1)
         assert registry.json("DELETE", f"{path}/1") == 1
         assert identity(registry.json("POST", path + row["query"], row["body"])) == (row["json"]["id"], 2)
+    for subject in BY_SUBJECT.keys() - {"misspelt"}:  # another one refers to it
+        for query in ("", "?permanent=true"):
+            assert registry.request("DELETE", f"/subjects/{subject}{query}").status == 200
     restarted = Registry(registry.partition)
     for number, row in enumerate(REQUESTS):
         found = restarted.json("POST", f"/subjects/further-{number}{row['query']}", row["body"])
