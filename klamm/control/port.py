@@ -22,7 +22,6 @@ from klamm.http.server import HttpServer
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import MS_PER_TURN, Work, waited
-from klamm.schemas.record_json import DecodedRecord, as_json
 from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listener_settings import ListenerSettings
@@ -38,6 +37,7 @@ if TYPE_CHECKING:
     from klamm.control.order import Controlled
     from klamm.runtime.clock import Clock
     from klamm.runtime.network import Network, TlsContext
+    from klamm.schemas.record_json import DecodedRecord
     from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
 
@@ -111,6 +111,8 @@ class ControlPort:
 
     async def _records(self, records: list[Record | DecodedRecord]) -> Response:
         """Other work of the event loop runs in between."""
+        from klamm.schemas.record_json import as_json
+
         clock, pieces = self._cluster.clock, []
         pause_ms = clock.monotonic_ms() + MS_PER_TURN
         for each in records:
