@@ -6,6 +6,7 @@ import sys
 import threading
 from base64 import b64encode
 from collections.abc import Iterator
+from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from urllib.request import Request, urlopen
 from uuid import UUID
@@ -189,6 +190,29 @@ def test_errors(cluster, tmp_path, options, stdin, message):
     assert cluster.records(topic) == []
 
 
+@contextmanager
+def other_registry(responses):
+    """Its address, and the credentials that it has got."""
+    seen = set()
+
+    class Registry(BaseHTTPRequestHandler):
+        def do_GET(self):
+            seen.add(self.headers["Authorization"])
+            status, body = responses.get(self.path, (403, {"message": "denied"}))
+            self.send_response_only(status)
+            self.end_headers()
+            self.wfile.write(json.dumps(body).encode())
+
+    with HTTPServer(("127.0.0.1", 0), Registry) as server:
+        thread = threading.Thread(target=server.serve_forever, args=(0.01,))
+        thread.start()
+        try:
+            yield f"127.0.0.1:{server.server_port}", seen
+        finally:
+            server.shutdown()
+            thread.join()
+
+
 def test_the_user_and_tls_of_the_broker(cluster, tmp_path):
     with Cluster(secure="tls,plain", registry=True) as secured:
         (tmp_path / "client.properties").write_text(secured.client_properties)
@@ -196,6 +220,9 @@ def test_the_user_and_tls_of_the_broker(cluster, tmp_path):
         options = f"-b {secured.bootstrap_servers} --command-config client.properties --registry {urls}"
         run(f"produce t --value-schema order.avsc {options}", LINE)
         assert run(f"consume t -e {options}") == LINE
+        with other_registry({"/schemas/types": (401, {})}) as (address, seen):
+            assert klamm(*f"consume t -e {options} --registry http://{address}".split()).status == 1
+        assert seen == {None}  # not without TLS
         (tmp_path / "client.properties").write_text(f"{secured.client_properties}\nbasic.auth.user.info=a:b")
         done = klamm(*f"consume t -e {options}".split())
         assert (done.status, "status 401" in done.err) == (1, True)
@@ -212,27 +239,10 @@ def test_the_user_and_tls_of_the_broker(cluster, tmp_path):
 def test_another_registry(cluster, tmp_path, settings, user, expected):
     """It has a path, users of its own, and no contexts for them."""
     responses = {"/sr/schemas/types": (200, ["AVRO"]), "/sr/schemas/ids/77": (200, {"schema": '"int"'})}
-    seen = set()
-
-    class Registry(BaseHTTPRequestHandler):
-        def do_GET(self):
-            seen.add(self.headers["Authorization"])
-            status, body = responses.get(self.path, (403, {"message": "denied"}))
-            self.send_response_only(status)
-            self.end_headers()
-            self.wfile.write(json.dumps(body).encode())
-
     (tmp_path / "client.properties").write_text(settings)
     run("produce other --json", json.dumps({"value": raw(b"\0\0\0\0\x4d\x0e")}))
-    with HTTPServer(("127.0.0.1", 0), Registry) as server:
-        thread = threading.Thread(target=server.serve_forever, args=(0.01,))
-        thread.start()
-        try:
-            url = f"http://{user}127.0.0.1:{server.server_port}/sr/"
-            assert run(f"consume other -e -n 1 --command-config client.properties -r {url}") == "7\n"
-        finally:
-            server.shutdown()
-            thread.join()
+    with other_registry(responses) as (address, seen):
+        assert run(f"consume other -e -n 1 --command-config client.properties -r http://{user}{address}/sr/") == "7\n"
     assert seen == {expected}
 
 
