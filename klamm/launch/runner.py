@@ -187,12 +187,14 @@ async def serve(runner: Runner, stopping: asyncio.Event, on_ready: Callable[[], 
     (node,) = runner.nodes
     # A collection of the middle generation takes a few ms then, and the imports of the start cause few collections.
     gc.set_threshold(50_000, 4, 500)
+    sys.setswitchinterval(0.001)  # the event loop waits so long for a busy thread, after each of its system calls
     try:
         if not await runner.start_unless(stopping):
             return 0
         # Everything allocated so far stays: exclude it from garbage collection.
         gc.collect()
         gc.freeze()
+        gc.set_threshold(15_000, 1, 4000)  # the same while a large value or schema is converted
         on_ready()
         stopped = asyncio.ensure_future(stopping.wait())
         while True:
