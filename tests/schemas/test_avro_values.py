@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from klamm.kproto.varint import write_varint
 from klamm.schemas.budget import TooMuchWorkError
+from klamm.schemas.kinds import parse
 from tests.schemas.converting import Converter, logical, record
 
 DECIMAL = logical("bytes", "decimal", precision=20, scale=2)
@@ -175,6 +176,13 @@ def test_any_bytes_are_refused_or_keep_their_meaning(data):
                 text = codec.read(data[:end] + b"\0\0", is_readable=is_readable)
             if text is not None:
                 assert codec.read(codec.write(text, is_standard=True), is_readable=is_readable) == text
+
+
+def test_a_default_can_be_no_number():
+    text = '{"type":"record","name":"R","fields":[{"name":"a","type":"double","default":"NaN"}]}'
+    assert parse("AVRO", text, [], True).text == text
+    codec = Converter("AVRO", text)
+    assert codec.read(codec.write("{}")) == '{"a":"NaN"}'
 
 
 def test_an_example_has_all_fields():

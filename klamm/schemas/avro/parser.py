@@ -50,6 +50,8 @@ def _check_new(types: Iterable[AvroSchema]) -> None:
                     "names and the parts of namespaces must match [A-Za-z_][A-Za-z0-9_]*"
                 )
         for field in named.fields:
+            if field.schema.type_name in ("float", "double") and field.default in ("NaN", "Infinity", "-Infinity"):
+                continue  # Java parses these texts, and prints them again
             if field.has_default and not defaults.is_valid(field.schema, field.default):
                 value, kind = write_json(field.default), avro_text(field.schema)
                 raise AvroError(f"Invalid default for field {field.name}: {value} not a {kind}")
