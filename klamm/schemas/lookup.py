@@ -63,7 +63,7 @@ class Schema(NamedTuple):
         named = named or [indexes for indexes, codec in self.codecs.items() if codec.name.endswith(f".{message}")]
         if not self.codecs or (message and len(named) != 1):
             known = ", ".join(codec.name for codec in self.codecs.values())[:500] or "none"
-            raise ValueError(f"schema {self.id} has no message {message[:100]}; it has {known}")
+            raise ValueError(f"schema {self.id} has no message {message[:100] or 'to write'}; it has {known}")
         indexes = named[0] if message else min(self.codecs)
         counted = b"\0" if indexes == (0,) else b"".join(map(write_varint, (len(indexes), *indexes) if indexes else ()))
         return Form(self, self.codecs[indexes], b"\0" + self.id.to_bytes(4, "big") + counted)

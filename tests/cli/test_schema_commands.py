@@ -26,7 +26,7 @@ FILES = {
     "text.AVSC": '["null", "string"]',
     "price.json": '{"type": "object", "properties": {"price": {"type": "number"}}}',
     "shop.proto": 'syntax = "proto3";\nimport "party.proto";\nmessage A { int32 n = 1; }\nmessage B { Party by = 1; }',
-    "party.proto": 'syntax = "proto3"; message Party { string name = 1; }',
+    "party.proto": '// A comment ends with its line.\nsyntax = "proto3"; message Party { string name = 1; }',
 }
 
 
@@ -42,7 +42,7 @@ def cluster(running, monkeypatch, tmp_path) -> Cluster:
     monkeypatch.setenv("KLAMM_REGISTRY", running.registry_url)
     monkeypatch.chdir(tmp_path)
     for name, text in FILES.items():
-        (tmp_path / name).write_text(text, encoding="utf-16" if name == "text.AVSC" else "utf-8")
+        (tmp_path / name).write_text(text, "utf-16" if name == "text.AVSC" else "utf-8", newline="\r")
     return running
 
 

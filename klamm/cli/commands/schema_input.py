@@ -111,7 +111,7 @@ class SchemaInput:
     def _content(self, kind: str, path: str, folder: str, outer: tuple[str, ...]) -> dict[str, Any]:
         """For a registration. As in Confluent's serializers, an imported file has the subject of its name."""
         with open(path, "rb") as file:
-            text = decode_text(file.read(), path)
+            text = re.sub(r"\r\n?", "\n", decode_text(file.read(), path))
         references = []
         for name in _IMPORT.findall(text) if kind == "PROTOBUF" else ():
             if (imported := os.path.join(folder, name)) in outer:
