@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from uuid import UUID
 
 from klamm.kproto.record_decoders import decoder_of_topic, record_decoder
-from klamm.schemas.exact_json import is_json, read_exact, write_exact
+from klamm.schemas.exact_json import is_json, json_bytes, read_exact, write_exact
 from klamm.schemas.lookup import naming_header
 from klamm.schemas.values import shown_real
 
@@ -170,12 +170,12 @@ class ShownRecord:
         self._shown[part] = shown._replace(problem=problem or shown.problem)
 
     def _parse(self, part: int, text: str) -> Work[None]:
-        self._trees[part] = yield from self._decoders.schemas.aside(lambda: _parsed(text))
+        self._trees[part] = yield from self._decoders.schemas.aside(lambda: _parsed(text), len(text))
 
 
 def _read(form: Form, data: bytes) -> tuple[Any, str]:
     tree = form.read(data, is_readable=True)
-    return tree, write_exact(tree, " ")
+    return tree, json_bytes(write_exact(tree, " ")).decode()
 
 
 def _parsed(text: str) -> Any:

@@ -123,7 +123,7 @@ def append(call: Call) -> Work[Json]:
         for part in forms:
             forms[part] = yield from values.for_request(form, part, body)
         encoders: dict[str, Encoder] = {part: partial(values.encoded, forms[part], part) for part in forms}
-        records = yield from call.schemas.aside(lambda: _records(rows, only, encoders))
+        records = yield from call.schemas.on_thread(lambda: _records(rows, only, encoders), len(call.request.body))
     results = yield from call.produce(found, records)
     rows_out = []
     for some in in_parts(results, _RECORDS_PER_STEP):

@@ -164,7 +164,7 @@ class Schemas:
         texts = _kind(content), content["schema"], tuple(referenced.items())
         if (codecs := self._compiled.get(texts)) is None:
             try:
-                codecs = yield from self.aside(lambda: kinds.codecs(*texts))
+                codecs = yield from self.on_thread(lambda: kinds.codecs(*texts))
             except (ValueError, RecursionError) as error:
                 codecs = "its types are nested too deeply" if isinstance(error, RecursionError) else str(error)
             self._compiled[texts] = codecs
@@ -207,7 +207,7 @@ class Schemas:
         """
         budget = budget or Budget(size)
         if self._runtime is None or size > SMALL_BYTES:
-            return (yield from self.aside(partial(budget.run, work)))
+            return (yield from self.on_thread(partial(budget.run, work), size))
         if self._step_items >= _STEP_ITEMS:
             self._step_items = 0
             yield
@@ -218,13 +218,17 @@ class Schemas:
             pass
         finally:
             self._step_items += before - budget.left + size // 16
-        return (yield from self.aside(partial(budget.run, work)))
+        return (yield from self.on_thread(partial(budget.run, work), size))
 
-    def aside(self, work: Callable[[], R], size: int = SMALL_BYTES + 1) -> Work[R]:
+    def aside(self, work: Callable[[], R], size: int) -> Work[R]:
         """Do work on a thread, unless it is for a small input."""
-        if self._runtime is None or size <= SMALL_BYTES:
+        return work() if size <= SMALL_BYTES else (yield from self.on_thread(work, size))
+
+    def on_thread(self, work: Callable[[], R], size: int = 0) -> Work[R]:
+        """Large inputs have a thread of their own, so small ones do not wait for them."""
+        if self._runtime is None:
             return work()
-        result: R = yield self._runtime.in_thread(work, "schemas")
+        result: R = yield self._runtime.in_thread(work, "values" if size <= SMALL_BYTES else "large-values")
         return result
 
     def _context_of(self, schema_id: int, subject: str) -> Work[str]:

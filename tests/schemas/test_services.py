@@ -284,6 +284,8 @@ def test_json_keeps_its_digits_and_characters(services, text):
     path = f"/v3/clusters/{services.cluster_id}/topics/{topic}/records"
     services.ask("rest", path, f'{{"value": {{"type": "JSON", "data": [{text}]}}}}'.encode())
     assert services.last(topic) == f"[{text}]".encode()
+    data = prefixed(services.register(f"{topic}-value", "JSON", {}), text.encode())
+    assert services.encoded(services.put(topic, data)) == data
 
 
 def test_a_schema_that_a_header_names(services, client):

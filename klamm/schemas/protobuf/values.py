@@ -360,7 +360,7 @@ def _enum_number(enum: Any, value: Any) -> int:
         return 0
     if isinstance(value, str) and value.isascii() and value in enum.values_by_name:
         return int(enum.values_by_name[value].number)
-    number = whole_number(value)
+    number = whole_number(Number(value) if isinstance(value, str) and re.fullmatch("-?[0-9]+", value) else value)
     is_int32 = number is not None and number in _INTEGERS[FieldDescriptor.CPPTYPE_INT32]
     if number is not None and is_int32 and (not enum.is_closed or number in enum.values_by_number):
         return number
