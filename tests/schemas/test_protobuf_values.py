@@ -76,7 +76,14 @@ def test_further_forms_of_the_standard(fields, text, data):
 
 def test_the_order_of_a_map_does_not_change_a_key():
     codec = protobuf("map<string, int32> a = 1;")
-    assert codec.write('{"a":{"x":1,"y":2,"z":3}}') == codec.write('{"a":{"z":3,"x":1,"y":2}}')
+    pairs = [(f"key {number}", number) for number in range(200)]
+    assert codec.write(json.dumps({"a": dict(pairs)})) == codec.write(json.dumps({"a": dict(reversed(pairs))}))
+
+
+def test_a_value_whose_standard_form_looks_like_its_message_is_shown_as_that():
+    codec = protobuf(f"{G}.Value a = 1;")
+    text = '{"a":{"struct_value":{"fields":{"bool_value":{"bool_value":true}}}}}'
+    assert codec.read(codec.write(text)) == text
 
 
 def test_groups_extensions_and_required_fields():
