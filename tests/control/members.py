@@ -30,7 +30,7 @@ class Member:
         own = {"group.id": group, "auto.offset.reset": "earliest", "enable.auto.commit": False, "log_level": 0}
         quick = {"fetch.wait.max.ms": 20, "fetch.error.backoff.ms": 20, "topic.metadata.refresh.interval.ms": 100}
         self._consumer = Consumer({**cluster.client_config, **own, **quick, **PROTOCOLS[protocol], **settings})
-        self._consumer.subscribe([topic], on_assign=self._assigned, on_lost=self._lost)
+        self._consumer.subscribe(topic.split(), on_assign=self._assigned, on_lost=self._lost)
         self.is_closing = False
         self.thread = threading.Thread(target=self._poll)
 

@@ -65,14 +65,15 @@ def test_connected_consumers_read_exactly_the_records_of_the_next_test(brokers):
 
 def test_a_consumer_that_is_back_before_its_topic_gets_it():
     slow = {"topic.metadata.refresh.interval.ms": 300_000}
-    with Cluster(config=FEW) as cluster:
+    with Cluster(config=FEW, topics=["stays:1"]) as cluster:
         cluster.create_topic("t", 2)
-        with member(cluster, **slow) as reader:
+        # librdkafka does not join at all once it has noticed that all its topics are gone.
+        with member(cluster, topic="t stays", **slow) as reader:
             cluster.wait(group="g")
             cluster.reset()
-            assert cluster.wait(group="g")["members"][0]["partitions"] == {}
+            wait_until(lambda: cluster.wait(group="g")["members"][0]["partitions"] == {"stays": [0]})
             cluster.create_topic("t", 2)
-            assert cluster.wait(group="g")["members"][0]["partitions"] == {"t": [0, 1]}
+            assert cluster.wait(group="g")["members"][0]["partitions"] == {"stays": [0], "t": [0, 1]}
             produce(cluster, "t", b"a", partition=1)
             wait_until(lambda: reader.values == [b"a"])
 
