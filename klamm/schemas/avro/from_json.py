@@ -30,13 +30,13 @@ class FromJson:
         """By the ids of a union and a value. Without it, the attempts could double with each level."""
 
     def datum(self, schema: AvroSchema, value: Any) -> Any:
-        spend()
         if schema.type_name == "union":
             return self._union(schema, value)
         if not (schema.is_record or schema.of):
             return _scalar(schema, value, self._decimals, is_lenient=True)
         if not isinstance(value, list if schema.type_name == "array" else dict):
             raise expected(schema.full_name, value)
+        spend(1 + max(len(value), len(schema.fields)))  # all at once, so that too many are refused at once
         step: Any = 0
         parts: Any = [None] * len(value) if isinstance(value, list) else {}
         enter()
@@ -105,7 +105,7 @@ def named_branch(union: AvroSchema, value: Any) -> AvroSchema | None:
 
 def fitting(union: AvroSchema, value: Any, decimals: Decimals = "number") -> list[AvroSchema]:
     """The branches that a value without a name may be of, the best first. Of a record only the field names count."""
-    spend(len(union.branches) // 2)
+    spend(1 + len(union.branches) // 2)
     if isinstance(value, list):
         return [branch for branch in union.branches if branch.type_name == "array"]
     if isinstance(value, dict):

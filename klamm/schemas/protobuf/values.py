@@ -268,6 +268,7 @@ def _with_doubles(value: Any) -> Any:
 
 def _fill_fields(message: Any, value: dict[str, Any]) -> None:
     descriptor, given = message.DESCRIPTOR, dict[Any, str]()
+    spend(len(value))
     for name, item in value.items():
         field = _field(descriptor, name)
         is_value = field.message_type is not None and field.message_type.full_name == _VALUE
@@ -311,6 +312,7 @@ def _set(message: Any, field: Any, value: Any) -> None:
         return
     if not isinstance(value, dict if entry else list):
         raise expected("an object" if entry else "a list", value)
+    spend(len(value))
     step: Any
     for step, item in value.items() if isinstance(value, dict) else enumerate(value):
         try:
@@ -332,7 +334,6 @@ def _map_key(field: Any, text: str) -> Any:
 
 def _scalar(field: Any, value: Any) -> Any:
     """Not through `json_format`, which rounds 9007199254740993.0, and skips what is not base64."""
-    spend()
     kind, is_text = field.cpp_type, isinstance(value, str)
     if field.enum_type is not None:
         return _enum_number(field.enum_type, value)
