@@ -124,7 +124,7 @@ class Call:
     def bodies(self) -> Iterator[tuple[Json | RestError, int]]:
         """The objects of a stream of JSON with their lengths, with or without line ends. Invalid JSON is the last."""
         text = self._text()
-        decoder, at = exact_decoder(len(text)), 0
+        decoder, at = exact_decoder(text), 0
         while at < len(text):
             if text[at].isspace():
                 at += 1

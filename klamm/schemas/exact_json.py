@@ -1,6 +1,6 @@
 """The JSON of keys and values, in which numbers keep their digits.
 
-A thread that runs this gives way to the event loop: no single call of C code gets a long text.
+A thread that runs this gives way to the event loop: C code never runs for long without calling back.
 """
 
 from __future__ import annotations
@@ -17,6 +17,8 @@ _AT_ONCE_MAX: Final = 400_000
 """The C scanner takes up to 10 ms for a text of this length."""
 _DIGITS_MAX: Final = 4000
 """Python refuses to convert much longer integers."""
+_HOOKED: Final = re.compile(r"[}0-9],")
+"""The end of an object or a number."""
 _TOKENS: Final = re.compile(r'(?:"[^"\\]*+(?:\\.[^"\\]*+)*+"|[^" \t\r\n]++){1,100}+')
 
 
@@ -67,22 +69,30 @@ def _nothing(_: object) -> None:
     pass
 
 
-def exact_decoder(size: int) -> json.JSONDecoder:
-    """For a text of that length. Its methods raise ValueError and RecursionError."""
-    decoder = json.JSONDecoder(parse_float=Number, parse_int=_integer, parse_constant=_refuse)
-    if size > _AT_ONCE_MAX:
-        decoder.scan_once = py_make_scanner(decoder)  # type: ignore[attr-defined]
+def exact_decoder(text: str) -> json.JSONDecoder:
+    """For that text. Its methods raise ValueError and RecursionError."""
+    if len(text) <= _AT_ONCE_MAX:
+        return _SHORT
+    decoder = json.JSONDecoder(
+        parse_float=Number, parse_int=_integer, parse_constant=_refuse, object_hook=lambda tree: tree
+    )
+    # Other threads run when the C scanner calls a hook. Without any in many items, the slow one of Python must do.
+    for start in range(0, len(text), _AT_ONCE_MAX // 2):
+        end = start + _AT_ONCE_MAX // 2
+        if text.count(",", start, end) > 1000 and not _HOOKED.search(text, start, end):
+            decoder.scan_once = py_make_scanner(decoder)  # type: ignore[attr-defined]
+            break
     return decoder
 
 
-_SHORT: Final = exact_decoder(0)
+_SHORT: Final = json.JSONDecoder(parse_float=Number, parse_int=_integer, parse_constant=_refuse)
 _CHECKING: Final = json.JSONDecoder(parse_float=len, parse_int=len, parse_constant=_refuse, object_pairs_hook=_nothing)
 
 
 def read_exact(text: str) -> Any:
     """Raises ValueError, also for NaN and Infinity."""
     try:
-        return (_SHORT if len(text) <= _AT_ONCE_MAX else exact_decoder(len(text))).decode(text)
+        return exact_decoder(text).decode(text)
     except RecursionError:
         raise ValueError("the JSON is nested too deeply") from None
 

@@ -13,9 +13,9 @@ NEWEST = {"$schema": "https://json-schema.org/draft/2020-12/schema"}
 TEXT = '[12345678901234567.89,1e400,-0,0.10,1E+2,{"é\\n":[null,true,{}]},"\\ud800",' + "9" * 5000 + "]"
 
 
-@pytest.mark.parametrize("copies", [1, 100], ids=["short", "long"])
-def test_numbers_keep_their_digits(copies):
-    text = f"[{','.join([TEXT] * copies)}]"
+@pytest.mark.parametrize(("copies", "nulls"), [(1, 0), (100, 0), (1, 100_000)], ids=["short", "long", "without hooks"])
+def test_numbers_keep_their_digits(copies, nulls):
+    text = f"[{','.join([TEXT] * copies + ['null'] * nulls)}]"
     assert json_bytes(write_exact(read_exact(text))) == text.encode()
     assert is_json(text)
     for wrong in (text[:-1] + ",NaN]", text + "]", "[" * len(text)):

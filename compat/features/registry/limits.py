@@ -88,6 +88,7 @@ CASES: dict[str, tuple[str, Any, str | bytes]] = {
     # A text is sent by REST and then shown; bytes are only shown.
     **{f"{kind}, {count:,} rows": (kind, ROWS[kind], _rows(count)) for kind in ROWS for count in _COUNTS},
     "300,000 numbers": ("PROTOBUF", "message M { repeated int32 all = 1; }", json.dumps({"all": [1] * 300_000})),
+    "200,000 texts": ("AVRO", _array("string"), json.dumps(["a"] * 200_000)),
     "2,100,000 numbers": ("AVRO", _array("int"), json.dumps([1] * 2_100_000)),
     "a wrong value in 90 unions": ("AVRO", _EITHER, '{"left":' * 90 + "1" + "}" * 90),
     "2^60 nulls": ("AVRO", _array("null"), write_varint(1 << 60) + b"\0"),
