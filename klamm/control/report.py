@@ -89,7 +89,7 @@ def _line(row: Row) -> str:
 
 
 class _Warnings(logging.Handler):
-    """Keeps the warnings of all nodes in this process. `loops`, the threads of event loops, tell clusters apart."""
+    """The warnings of all nodes in this process. The thread of its event loop (`loops`) identifies a cluster."""
 
     def __init__(self) -> None:
         super().__init__(logging.WARNING)

@@ -168,7 +168,7 @@ class ClusterImage(NamedTuple):
 
     @property
     def unfenced(self) -> list[int]:
-        """The ids of the brokers that clients are told about, in ascending order."""
+        """The ids of the brokers that are not fenced, in ascending order."""
         return sorted(broker_id for broker_id, broker in self.brokers.items() if not broker.fenced)
 
     def is_active(self, broker_id: int) -> bool:
