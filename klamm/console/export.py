@@ -9,8 +9,9 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from klamm.console.errors import ConsoleError
-from klamm.console.shown import NUMBERS, PARTS, SCHEMA_KINDS
+from klamm.console.shown import NUMBERS, SCHEMA_KINDS
 from klamm.schemas.exact_json import is_json
+from klamm.schemas.record_json import PARTS
 
 Json = dict[str, Any]
 

@@ -13,22 +13,23 @@ from uuid import UUID
 from klamm.client.producing import NewRecord, Producer
 from klamm.console.errors import ConsoleError
 from klamm.console.parameters import Parameters
-from klamm.console.shown import NUMBERS, PARTS, SCHEMA_KINDS
+from klamm.console.shown import NUMBERS, SCHEMA_KINDS
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import Pace
 from klamm.schemas.budget import Budget
 from klamm.schemas.exact_json import decimal_of, read_exact, write_exact
 from klamm.schemas.lookup import NoSchemaError, naming_header
+from klamm.schemas.record_json import PARTS, as_base64
 from klamm.schemas.values import real_number
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
+    from klamm.kproto.records import Headers
     from klamm.runtime.steps import Work
     from klamm.schemas.lookup import Form, Schemas
     from klamm.schemas.values import Codec
 
 Json = dict[str, Any]
-Headers = tuple[tuple[str, bytes | None], ...]
 
 _COPIES_MAX: Final = 100_000
 _SENT_RECORDS: Final = 2000
@@ -77,9 +78,9 @@ class Producing:
         """The bytes that `produce` would append, in base64."""
         entered = _Entered(self._schemas.fresh(), parameters, 1)
         headers = yield from entered.headers()
-        parts: Json = {"headers": [[name, as_base64(data)] for name, data in headers]}
+        parts: Json = {"headers": [[name, base64_or_null(data)] for name, data in headers]}
         for part in PARTS:
-            parts[part] = as_base64((yield from entered.data(parameters.get(part), part, headers)))
+            parts[part] = base64_or_null((yield from entered.data(parameters.get(part), part, headers)))
         return parts
 
     def schemas(self, parameters: Parameters) -> Work[Json]:
@@ -214,5 +215,5 @@ def _encoded(kind: str, text: str) -> bytes:
     return text.encode()
 
 
-def as_base64(data: bytes | None) -> str | None:
-    return None if data is None else binascii.b2a_base64(data, newline=False).decode()
+def base64_or_null(data: bytes | None) -> str | None:
+    return None if data is None else as_base64(data)

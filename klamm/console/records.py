@@ -9,14 +9,15 @@ from klamm.console import export
 from klamm.console.errors import ConsoleError
 from klamm.console.event_stream import EventStream, StreamClosedError
 from klamm.console.parameters import Parameters, time_of
-from klamm.console.producing import as_base64
+from klamm.console.producing import base64_or_null
 from klamm.console.record_filter import parse_filter
 from klamm.console.record_scan import Query, Scan, read_record
-from klamm.console.shown import DECODERS, PARTS, Decoders, ShownRecord
+from klamm.console.shown import DECODERS, Decoders, ShownRecord
 from klamm.console.tail import Tail
 from klamm.http.message import Response
 from klamm.http.streamed_body import StreamedBody
 from klamm.schemas.exact_json import json_bytes
+from klamm.schemas.record_json import PARTS
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
@@ -110,9 +111,9 @@ class Records:
             **row,
             **mark,
             "raw": {
-                "key": as_base64(record.key),
-                "value": as_base64(record.value),
-                "headers": [[name, as_base64(data)] for name, data in record.headers],
+                "key": base64_or_null(record.key),
+                "value": base64_or_null(record.value),
+                "headers": [[name, base64_or_null(data)] for name, data in record.headers],
             },
         }
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 import struct
@@ -12,6 +11,7 @@ from uuid import UUID
 from klamm.kproto.record_decoders import decoder_of_topic, record_decoder
 from klamm.schemas.exact_json import is_json, json_bytes, read_exact, write_exact
 from klamm.schemas.lookup import naming_header
+from klamm.schemas.record_json import PARTS, as_base64
 from klamm.schemas.values import shown_real
 
 if TYPE_CHECKING:
@@ -31,7 +31,6 @@ NUMBERS: Final = {"short": ">h", "int": ">i", "long": ">q", "float": ">f", "doub
 """Those of Kafka's serializers."""
 DECODERS: Final = ("auto", "text", "json", *NUMBERS, "uuid", "hex", "base64")
 SCHEMA_KINDS: Final = {"AVRO": "avro", "PROTOBUF": "protobuf", "JSON": "json schema"}
-PARTS: Final = ("key", "value")
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 _OPENING: Final = re.compile(r"\s*+[{\[]")
 _BINARY: Final = (b"\0", b"\xff")
@@ -210,7 +209,7 @@ def _decoded(data: bytes, decoder: str) -> Shown:
     if decoder == "hex":
         return Shown("bytes", data.hex(" "))
     if decoder == "base64":
-        return Shown(decoder, base64.b64encode(data).decode())
+        return Shown(decoder, as_base64(data))
     if decoder in NUMBERS:
         if len(data) != (size := struct.calcsize(NUMBERS[decoder])):
             raise ValueError(f"it has {len(data)} bytes, not {size}")

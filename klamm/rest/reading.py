@@ -15,8 +15,8 @@ from klamm.kproto.errors import KafkaError
 from klamm.rest.call import Call
 from klamm.rest.errors import RestError
 from klamm.rest.v3_records import parse_time
-from klamm.rest.values import as_base64
 from klamm.schemas.exact_json import is_json, json_bytes, without_spaces, write_exact
+from klamm.schemas.record_json import as_base64
 
 if TYPE_CHECKING:
     from klamm.http.streamed_body import StreamedBody

@@ -16,12 +16,12 @@ from klamm.rest.v3_resources import Links
 from klamm.rest.values import ENCODERS, Json, as_object, check_fields, encoded, from_base64, optional
 from klamm.runtime.steps import Pace, in_parts
 from klamm.schemas.json_text import compact_json
+from klamm.schemas.record_json import PARTS
 
 if TYPE_CHECKING:
     from klamm.runtime.steps import Work
 
 _FIELDS: Final = frozenset({"partition_id", "headers", "key", "value", "timestamp"})
-_PARTS: Final = ("key", "value")
 _RECORDS_PER_STEP: Final = 50
 _LONG_RECORD: Final = 500
 _TIMESTAMP_MAX: Final = 253_402_300_799_999
@@ -70,7 +70,7 @@ def _record(call: Call, values: SchemaValues, body: Json, size: int) -> Work[tup
     check_fields(body, _FIELDS)
     data: dict[str, bytes | None] = {}
     described: Json = {}
-    for part in _PARTS:
+    for part in PARTS:
         tree = body.get(part)
         if tree is None:
             data[part] = None

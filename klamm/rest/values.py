@@ -32,10 +32,6 @@ def from_base64(value: Any) -> bytes:
         raise RestError(400, f"data={from_json(value).decode()[:200]} is not a valid base64 string.") from None
 
 
-def as_base64(data: bytes) -> str:
-    return base64.b64encode(data).decode("ascii")
-
-
 def from_text(value: Any) -> bytes:
     """Raises RestError."""
     if not isinstance(value, str):

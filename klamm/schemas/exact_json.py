@@ -57,7 +57,7 @@ def decimal_of(value: Any) -> Decimal | None:
     return number if number.is_finite() else None
 
 
-def _refuse(constant: str) -> NoReturn:
+def refuse_constant(constant: str) -> NoReturn:
     raise ValueError(f"{constant} is not valid JSON")
 
 
@@ -74,7 +74,7 @@ def exact_decoder(text: str) -> json.JSONDecoder:
     if len(text) <= _AT_ONCE_MAX:
         return _SHORT
     decoder = json.JSONDecoder(
-        parse_float=Number, parse_int=_integer, parse_constant=_refuse, object_hook=lambda tree: tree
+        parse_float=Number, parse_int=_integer, parse_constant=refuse_constant, object_hook=lambda tree: tree
     )
     # Other threads run when the C scanner calls a hook. Without any in many items, the slow one of Python must do.
     for start in range(0, len(text), _AT_ONCE_MAX // 2):
@@ -85,8 +85,10 @@ def exact_decoder(text: str) -> json.JSONDecoder:
     return decoder
 
 
-_SHORT: Final = json.JSONDecoder(parse_float=Number, parse_int=_integer, parse_constant=_refuse)
-_CHECKING: Final = json.JSONDecoder(parse_float=len, parse_int=len, parse_constant=_refuse, object_pairs_hook=_nothing)
+_SHORT: Final = json.JSONDecoder(parse_float=Number, parse_int=_integer, parse_constant=refuse_constant)
+_CHECKING: Final = json.JSONDecoder(
+    parse_float=len, parse_int=len, parse_constant=refuse_constant, object_pairs_hook=_nothing
+)
 
 
 def read_exact(text: str) -> Any:

@@ -9,7 +9,9 @@ import json
 import re
 from decimal import Decimal
 from math import isinf, isnan
-from typing import Any, Final, NoReturn
+from typing import Any, Final
+
+from klamm.schemas.exact_json import refuse_constant
 
 _LONG: Final = 200_000
 _CONTROL: Final = re.compile(r"\\u00[01][0-9a-f]")
@@ -35,7 +37,7 @@ def read_json(text: str | bytes, *, allows_comments: bool = False, is_exact: boo
     # The parser keeps all other threads waiting, except while it calls a function of Python.
     hooks: dict[str, Any] = {"object_hook": _same, "parse_int": _integer} if len(text) > _LONG else {}
     try:
-        return json.loads(text, parse_constant=_refuse, parse_float=ExactFloat if is_exact else None, **hooks)
+        return json.loads(text, parse_constant=refuse_constant, parse_float=ExactFloat if is_exact else None, **hooks)
     except RecursionError:
         raise ValueError("the JSON is nested too deeply") from None
     except ValueError:
@@ -56,10 +58,6 @@ def _without_comment(match: re.Match[str]) -> str:
     if match[2]:  # to go on would mean to search the rest of the text again, for each further one
         raise ValueError("a comment has no end" if match[2] == "/*" else "a string has no end")
     return match[1] or " "
-
-
-def _refuse(constant: str) -> NoReturn:
-    raise ValueError(f"{constant} is not valid JSON")
 
 
 def compact_json(tree: Any) -> str:
