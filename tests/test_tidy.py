@@ -96,6 +96,13 @@ def test_access(sources: dict[str, str], calls: re.Pattern[str], allowed: tuple[
     assert {name: call[0] for name, text in suspects.items() if (call := calls.search(code_of(text)))} == {}
 
 
+def test_named_tuples_are_the_cheap_ones(sources: dict[str, str]) -> None:
+    of_typing = re.compile(r"^from typing import .*NamedTuple", re.MULTILINE)
+    assert [name for name, text in sources.items() if of_typing.search(text)] == [], "import it from klamm.tuples"
+    declaring = [name for name, text in sources.items() if "(NamedTuple" in text]
+    assert [name for name in declaring if "from __future__ import annotations" not in sources[name]] == []
+
+
 # The classes that hold the state of a partition's log.
 LOG_STATE = {
     "partition_log.py": "PartitionLog",

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
+
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     import ssl

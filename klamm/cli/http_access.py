@@ -5,10 +5,11 @@ from __future__ import annotations
 import http.client
 from base64 import b64encode
 from contextlib import closing
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 from urllib.parse import unquote, urlsplit
 
 from klamm.cli.client_access import login_options
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     import ssl

@@ -10,10 +10,11 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli.client_access import OPEN, Access
 from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.launch.child import NodeProcess

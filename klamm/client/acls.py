@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from klamm.client.operation import ANY_BROKER, Operation, Send, check
 from klamm.client.routing import send_to_controller
 from klamm.kproto.messages.create_acls import CreateAclsRequest
 from klamm.kproto.messages.delete_acls import DeleteAclsRequest
 from klamm.kproto.messages.describe_acls import DescribeAclsRequest
+from klamm.tuples import NamedTuple
 
 ANY: Final = "ANY"
 RESOURCE_TYPES: Final = ("UNKNOWN", ANY, "TOPIC", "GROUP", "CLUSTER", "TRANSACTIONAL_ID", "DELEGATION_TOKEN", "USER")

@@ -16,7 +16,7 @@ import struct
 from collections import deque
 from collections.abc import Callable, Mapping
 from functools import cache
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from klamm.kproto import apis, errors
 from klamm.kproto.apis import APIS, Api
@@ -26,6 +26,7 @@ from klamm.kproto.frame import SCRATCH_BYTES, FrameReader, SpareBuffers
 from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.schema import Message, RecordBytes
 from klamm.runtime.reply import Reply
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.client.sasl_login import Login

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from klamm.client.offsets import Position, find_positions, log_ranges
 from klamm.client.operation import Backoff, FindCoordinator, FindCoordinators, Operation, Send, check, error_of
@@ -22,6 +22,7 @@ from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.kproto.messages.offset_delete import OffsetDeleteRequest
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
 from klamm.kproto.request import TopicPartition
+from klamm.tuples import NamedTuple
 
 CLASSIC, CONSUMER, SHARE, STREAMS = "classic", "consumer", "share", "streams"
 """The types of groups. CONSUMER is also the protocol of classic groups that read topics."""

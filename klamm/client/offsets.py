@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from typing import Final, Literal, NamedTuple
+from typing import Final, Literal
 
 from klamm.client.operation import TIMEOUT_MS, Operation
 from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, ForLeaders, checked, send_to_leaders
@@ -11,6 +11,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 from klamm.kproto.request import TopicPartition
+from klamm.tuples import NamedTuple
 
 LATEST: Final = -1
 EARLIEST: Final = -2

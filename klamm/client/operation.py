@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from klamm.kproto.errors import KafkaError
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from klamm.client.operation import ANY_BROKER, TIMEOUT_MS, Backoff, Offload, Operation, Send, check
 from klamm.client.routing import COORDINATOR_MOVED, LEADER_MOVED, NO_RESPONSE, ForLeaders, find_topic, send_to_leaders
@@ -16,6 +16,7 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.murmur2 import murmur2
 from klamm.kproto.records import NO_SEQUENCE, Headers, Record, add_sequence, build_batch
 from klamm.kproto.request import TopicPartition
+from klamm.tuples import NamedTuple
 
 _BY_NAME: Final = 12
 """The last version of Produce with names of topics instead of ids."""

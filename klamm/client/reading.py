@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from klamm.client.offsets import EARLIEST, list_offsets
 from klamm.client.operation import Backoff, FindLeaders, Offload, Operation
@@ -17,6 +17,7 @@ from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.record_encoding import decode_records
 from klamm.kproto.records import Batch, Record
 from klamm.kproto.request import TopicPartition
+from klamm.tuples import NamedTuple
 
 ABORTED, PENDING = "aborted", "pending"
 """States of a transaction that is not known to be committed."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from klamm.client.operation import (
     ANY_BROKER,
@@ -21,6 +21,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.request import TopicPartition
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.operation import ANY_BROKER, Offload, Operation, Send, check
 from klamm.client.routing import send_to_controller
@@ -16,6 +16,7 @@ from klamm.kproto.messages.describe_delegation_token import DescribeDelegationTo
 from klamm.kproto.messages.describe_user_scram_credentials import DescribeUserScramCredentialsRequest
 from klamm.kproto.messages.expire_delegation_token import ExpireDelegationTokenRequest
 from klamm.kproto.messages.renew_delegation_token import RenewDelegationTokenRequest
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message

@@ -9,12 +9,13 @@ from __future__ import annotations
 import heapq
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP
 from klamm.client.reading import RecordPace, fetch_marked, open_batch
 from klamm.console.errors import ConsoleError
 from klamm.console.shown import Decoders, Mark, ShownRecord, marked
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 import struct
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 from uuid import UUID
 
 from klamm.kproto.record_decoders import decoder_of_topic, record_decoder
@@ -13,6 +13,7 @@ from klamm.schemas.exact_json import is_json, json_bytes, read_exact, write_exac
 from klamm.schemas.lookup import naming_header
 from klamm.schemas.record_json import PARTS, as_base64
 from klamm.schemas.values import shown_real
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.offsets import LATEST
 from klamm.client.reading import RecordPace, fetch_marked, open_batch
@@ -11,6 +11,7 @@ from klamm.console.topics import is_internal
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import in_parts
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP
 from klamm.client.topics import log_sizes
@@ -15,6 +15,7 @@ from klamm.runtime.steps import in_parts
 from klamm.server.config.definitions import TOPIC
 from klamm.server.config.describe import DYNAMIC_TOPIC_CONFIG, describe_all, documentation_of
 from klamm.server.topic_listing import INTERNAL_TOPICS
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster

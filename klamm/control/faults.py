@@ -13,7 +13,7 @@ import os
 from collections import Counter
 from collections.abc import Sequence
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.inside import Inside
@@ -27,6 +27,7 @@ from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Work
 from klamm.server.network.injected_fault import AWAITING_RULES, faults_of
+from klamm.tuples import NamedTuple
 
 _RULES_MAX: Final = 1000
 _REMOVED_MAX: Final = 1000

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import apis
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.control.inside import Inside

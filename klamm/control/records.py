@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from klamm.client.offsets import log_ranges
 from klamm.client.operation import Operation
@@ -14,6 +14,7 @@ from klamm.control.inside import Inside
 from klamm.control.order import Order
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.schemas.lookup import Schemas

@@ -12,7 +12,7 @@ import contextlib
 from collections import Counter
 from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control import faults, sessions
 from klamm.control.errors import NotYet
@@ -31,6 +31,7 @@ from klamm.kproto.metadata_records import ProducerIdsRecord
 from klamm.log.machine import Decision
 from klamm.runtime.steps import Work, in_parts, waited
 from klamm.server.topic_listing import INTERNAL_TOPICS
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.coordinators.transactions.transaction import Transaction

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
 
 from klamm.control.errors import NotYet
 from klamm.control.inside import Inside
 from klamm.control.order import Order
 from klamm.runtime.steps import Pace, Work
+from klamm.tuples import NamedTuple
 
 PartitionKey = tuple[bytes, int]
 """A topic id and a partition."""

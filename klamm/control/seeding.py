@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 from urllib.parse import quote
 
 from klamm.client import offsets
@@ -20,6 +20,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import Work, waited
 from klamm.server.network.injected_fault import hold_clients
+from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)
 

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, cast
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from klamm.control import remedies
 from klamm.control.ageing import Aged, remember_ages
@@ -25,6 +25,7 @@ from klamm.metadata.image.image import MetadataImage
 from klamm.runtime.network import kept_open
 from klamm.server.broker import Broker
 from klamm.server.network.injected_fault import hold_clients
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.server.node import Node as Server

@@ -6,11 +6,12 @@ import asyncio
 import contextlib
 import importlib
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.arguments import checked, duration_ms, parameters_of
 from klamm.control.errors import CONFLICT, NOT_FOUND, TIMED_OUT, ControlError
 from klamm.kproto.errors import KafkaError
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.control.order import Controlled

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import Any
 
 from klamm.client import configs, offsets, topics
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
@@ -12,6 +12,7 @@ from klamm.control.order import Order
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import Work
+from klamm.tuples import NamedTuple
 
 
 class NewTopic(NamedTuple):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections import Counter
 from collections.abc import Awaitable, Iterable, Mapping
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from klamm.client import groups, offsets
 from klamm.client.routing import NoSuchPartition, partitions_of
@@ -20,6 +20,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
+from klamm.tuples import NamedTuple
 
 _KINDS: Final = "group [members], group lag [topic], topic [records], fault [hits]"
 _COUNTED_MAX: Final = 10_000

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.faults import rules
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.faults.rules import Rule

@@ -8,10 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from copy import copy
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from klamm.kproto.message_summary import topics_text
 from klamm.kproto.schema import ZERO_UUID, Struct
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.fields import Schema

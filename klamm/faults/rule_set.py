@@ -6,7 +6,7 @@ These are two steps, because the brokers of a cluster match for themselves, but 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from klamm.faults import rules
 from klamm.faults.item_errors import SENT_WITHOUT_ITEMS, ItemErrors, failing_items
@@ -14,6 +14,7 @@ from klamm.faults.items import Item, items_of
 from klamm.faults.sessions import Sessions
 from klamm.kproto import apis
 from klamm.kproto.errors import name_of
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.faults.rules import Rule

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Iterator
 from functools import partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Final, cast
 
 import h11
 
@@ -18,6 +18,7 @@ from klamm.http.request_head import RefusedError, announced_bytes, has_both_leng
 from klamm.http.streamed_body import StreamedBody
 from klamm.runtime.reply import Reply
 from klamm.system.tcp import seen_from
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock, Timer

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from functools import reduce
 from http import HTTPStatus
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
 from urllib.parse import parse_qsl
 
 from klamm.http.streamed_body import StreamedBody
 from klamm.runtime.reply import Reply
+from klamm.tuples import NamedTuple
 
 TEXT: Final = "text/plain; charset=utf-8"
 

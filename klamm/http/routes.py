@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Generic, NamedTuple, TypeVar
+from typing import Generic, TypeVar
 from urllib.parse import unquote_to_bytes
+
+from klamm.tuples import NamedTuple
 
 H = TypeVar("H")
 

@@ -5,7 +5,9 @@ Source: the API keys of Kafka 4.4. Only its stable versions, without APIs that h
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
+
+from klamm.tuples import NamedTuple
 
 BROKER: Final = 1
 CONTROLLER: Final = 2

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import struct
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.kproto.record_encoding import NO_SEQUENCE
+from klamm.tuples import NamedTuple
 
 HEADER: Final = struct.Struct(">qiibIhiqqqhii")
 """The 61 bytes before the records: base_offset, batch_length, partition_leader_epoch, magic, crc, attributes,

@@ -6,7 +6,9 @@ Source: the protocol guide's table of error codes.
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
+
+from klamm.tuples import NamedTuple
 
 UNKNOWN_SERVER_ERROR: Final = -1
 NONE: Final = 0

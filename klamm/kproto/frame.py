@@ -10,11 +10,12 @@ from __future__ import annotations
 import struct
 from collections import deque
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.kproto.apis import APIS
 from klamm.kproto.codec_reader import read_tag_count, read_uvarint
 from klamm.kproto.errors import ProtocolError
+from klamm.tuples import NamedTuple
 
 Chunks = Sequence[bytes | bytearray | memoryview]
 """The bytes of a frame in pieces."""

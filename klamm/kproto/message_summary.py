@@ -8,12 +8,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import cache
 from itertools import islice
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, Protocol
 
 from klamm.kproto import errors
 from klamm.kproto.fields import Schema
 from klamm.kproto.schema import ZERO_UUID, Field, Message, Struct
 from klamm.kproto.uuids import uuid_text
+from klamm.tuples import NamedTuple
 
 _TOPIC_FIELDS: Final = ("topic", "topic_name")
 _PARTITION_FIELDS: Final = ("partition_index", "partition", "index", "partition_id")

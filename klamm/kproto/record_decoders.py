@@ -11,7 +11,7 @@ import re
 import struct
 from collections.abc import Callable
 from functools import cache
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from klamm.kproto import catalog, records
 from klamm.kproto.codec_reader import read_uvarint
@@ -19,6 +19,7 @@ from klamm.kproto.errors import ProtocolError
 from klamm.kproto.json_form import to_json
 from klamm.kproto.records import InvalidRecord, Record
 from klamm.kproto.schema import Message
+from klamm.tuples import NamedTuple
 
 _INT16: Final = struct.Struct(">h")
 _FRAME_VERSION: Final = 1

@@ -7,10 +7,10 @@ names from `records.py`.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import NamedTuple
 
 from klamm.kproto import errors
 from klamm.kproto.varint import ONE_BYTE, read_varint, read_varlong, write_varint
+from klamm.tuples import NamedTuple
 
 NO_SEQUENCE = -1
 NO_TIMESTAMP = -1

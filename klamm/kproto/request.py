@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, Protocol
+
+from klamm.tuples import NamedTuple
 
 ANONYMOUS: Final = "User:ANONYMOUS"
 """The principal of clients that are not authenticated."""

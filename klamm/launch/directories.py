@@ -14,7 +14,7 @@ import os
 import re
 import struct
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.kproto import records
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -36,6 +36,7 @@ from klamm.server.config.properties import Property, escape_value
 from klamm.server.formatting import format_directories, parse_initial_controllers
 from klamm.system import real_time
 from klamm.system.paths import absolute
+from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)
 

@@ -7,7 +7,7 @@ import errno
 import logging
 import os
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -15,6 +15,7 @@ from klamm.log.disk.disk import Disk, RealDisk
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.features import KRAFT_VERSION
 from klamm.runtime.clock import Clock, SystemClock
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.control.inside import Inside

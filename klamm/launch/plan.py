@@ -13,7 +13,7 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from klamm.kproto.uuids import uuid_text
 from klamm.launch.spec import DEFAULT_DATA_DIR, ClusterSpec, check_ports
@@ -27,6 +27,7 @@ from klamm.server.config.environment import CREATE_TOPICS, cluster_id_from, sett
 from klamm.server.config.profiles import DEFAULT_HOST, DEFAULT_PORT
 from klamm.server.config.properties import Property
 from klamm.server.config.values import ConfigError, Paths
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.control.seeding import Seed

@@ -6,12 +6,13 @@ A further service is a class with the interface `HttpService`, a row in `SERVICE
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.launch.spec import SERVICE_PORTS, SHARED
 from klamm.server.config.addresses import Address, address_text, parse_voters
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.values import ConfigError
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.http.other_sites import Sites

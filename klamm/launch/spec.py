@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from klamm.server.config.addresses import PORT_MAX, Address, parse_address
 from klamm.server.config.profiles import DEFAULT_HOST, PROFILES, TEST
 from klamm.server.config.values import ConfigError
+from klamm.tuples import NamedTuple
 
 DEFAULT_DATA_DIR: Final = "klamm-data"
 DEFAULT_SECURE_DIR: Final = "klamm-secure"

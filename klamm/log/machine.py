@@ -10,13 +10,14 @@ from collections import deque
 from collections.abc import Callable, Hashable, Sequence
 from functools import partial
 from itertools import islice
-from typing import Any, Final, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.clock import Clock, Timer
 from klamm.runtime.reply import Reply
 from klamm.runtime.timers import Timers
+from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, info
@@ -20,6 +20,7 @@ from klamm.metadata.controller.commands import Command, Commands
 from klamm.metadata.controller.controller import Controller, ControllerSettings
 from klamm.metadata.controller.requests import DECISIONS, DIRECT_DECISIONS
 from klamm.runtime.reply import Reply
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.metadata.controller.config_changes import ConfigRules

@@ -7,7 +7,9 @@ from level 17 (3.7-IV2) on.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Final
+
+from klamm.tuples import NamedTuple
 
 
 class VersionRange(NamedTuple):

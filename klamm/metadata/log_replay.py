@@ -7,7 +7,6 @@ dropped, as the next controller aborts it (KIP-868).
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import NamedTuple
 
 from klamm.kproto import metadata_records as m
 from klamm.kproto import records
@@ -20,6 +19,7 @@ from klamm.metadata.raft.history import BOOTSTRAP_OFFSET, QuorumHistory, quorum_
 from klamm.metadata.raft.log_index import BOOTSTRAP_SNAPSHOT_ID, OffsetAndEpoch
 from klamm.metadata.record_codec import decode_record
 from klamm.metadata.snapshot_file import Snapshot, decode_snapshot, file_name, find_snapshots, remove_unfinished
+from klamm.tuples import NamedTuple
 
 _READ_BYTES = 1 << 22
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.metadata_records import FeatureLevelRecord
@@ -39,6 +39,7 @@ from klamm.metadata.storage_format import (
     metadata_directory,
     partitions_in,
 )
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.log.dirs.log_dirs import LogDirs

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
 
 from klamm.kproto import records
 from klamm.kproto.control_records import (
@@ -23,6 +22,7 @@ from klamm.log.disk.disk import Disk
 from klamm.metadata.raft.log_index import OffsetAndEpoch
 from klamm.metadata.raft.voters import VoterSet
 from klamm.metadata.record_codec import control_batch, data_batch, decode_record
+from klamm.tuples import NamedTuple
 
 BOOTSTRAP_FILE = "bootstrap.checkpoint"
 _NAME = re.compile(r"(\d{20})-(\d{10})\.checkpoint\Z")

@@ -7,7 +7,7 @@ snapshots are deleted by size and age, except the newest. The log is kept from t
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from klamm.kproto import records
 from klamm.kproto.control_records import SnapshotHeaderRecord
@@ -15,6 +15,7 @@ from klamm.log.disk.disk import remove_unless_busy
 from klamm.metadata.image.snapshot_records import image_records
 from klamm.metadata.raft.log_index import OffsetAndEpoch
 from klamm.metadata.snapshot_file import encode_snapshot, file_name, find_snapshots
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataImage

@@ -6,7 +6,7 @@ Reads the same files as a start, with the same rules, and reports what would pre
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from klamm.kproto import records
 from klamm.kproto.errors import ProtocolError
@@ -25,6 +25,7 @@ from klamm.metadata.raft.log_index import BOOTSTRAP_SNAPSHOT_ID
 from klamm.metadata.raft.voters import VoterSet
 from klamm.metadata.snapshot_file import BOOTSTRAP_FILE, decode_snapshot, file_name, find_snapshots
 from klamm.metadata.storage_format import METADATA_PARTITION_DIR
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk

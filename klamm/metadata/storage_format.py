@@ -8,7 +8,6 @@ the first voters, or if `controller.quorum.voters` names the voters.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
 
 from klamm.kproto.metadata_records import FeatureLevelRecord
 from klamm.kproto.schema import Message
@@ -24,6 +23,7 @@ from klamm.metadata import features
 from klamm.metadata.raft.log_index import BOOTSTRAP_SNAPSHOT_ID
 from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
 from klamm.metadata.snapshot_file import BOOTSTRAP_FILE, encode_snapshot, file_name, find_snapshots
+from klamm.tuples import NamedTuple
 
 METADATA_PARTITION_DIR = "__cluster_metadata-0"
 ACCEPT_LOSS = "klamm.accept-loss"

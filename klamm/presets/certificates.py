@@ -6,10 +6,11 @@ import datetime
 import ipaddress
 import socket
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from klamm.presets.secure_folder import refuse_foreign, write_private
 from klamm.runtime.clock import StoppedClock
+from klamm.tuples import NamedTuple
 
 STORE_PASSWORD: Final = "changeit"
 _DAYS: Final = 365

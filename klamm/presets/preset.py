@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Collection, Mapping
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.kproto.request import ANONYMOUS
 from klamm.presets.certificates import Files, certificates
@@ -15,6 +15,7 @@ from klamm.server.config.local_cluster import LocalNode
 from klamm.server.config.profiles import CONTROLLER
 from klamm.server.config.values import ConfigError
 from klamm.server.security.node_secret import jaas_config, only_for_nodes
+from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)
 

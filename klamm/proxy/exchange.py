@@ -6,7 +6,7 @@ Any bytes are accepted. A request whose API or version is not known still has a 
 from __future__ import annotations
 
 import struct
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import apis
 from klamm.kproto.apis import APIS, Api
@@ -15,6 +15,7 @@ from klamm.kproto.codec_reader import read_uvarint
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.frame import read_request_header
 from klamm.kproto.schema import Message
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.faults.item_errors import ItemErrors

@@ -12,7 +12,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -27,6 +27,7 @@ from klamm.proxy.replay_connection import ReplayConnection
 from klamm.proxy.secrets import hide_secrets, may_have_secrets
 from klamm.proxy.trace import Event, Trace
 from klamm.proxy.variables import Variables
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.client.sasl_login import Login

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable, Iterator
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto.errors import ProtocolError
 from klamm.proxy.exchange import Exchange, response_start
 from klamm.proxy.secrets import hide_secrets, may_have_secrets
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.proxy.watcher import WatchedLink

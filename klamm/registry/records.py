@@ -6,12 +6,13 @@ Compaction compares keys as bytes, so the order of their properties is part of t
 from __future__ import annotations
 
 import json
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from klamm.kproto.records import Record
 from klamm.registry.stored_schema import Json, Reference, SchemaContent, StoredSchema
 from klamm.registry.subjects import normal_subject
 from klamm.schemas.json_text import compact_json
+from klamm.tuples import NamedTuple
 
 TOPIC: Final = "_schemas"
 _TENANT: Final = "default"

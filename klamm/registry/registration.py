@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from itertools import product
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from klamm.log.machine import Decision
 from klamm.registry import errors
@@ -17,6 +17,7 @@ from klamm.registry.scopes import IMPORT, check_mode, config_for, mode_for
 from klamm.registry.stored_schema import METADATA_PARTS, Json, Reference, SchemaContent, StoredSchema, subject_of
 from klamm.registry.subjects import DEFAULT_CONTEXT, context_of, join_subject, split_subject
 from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.registry.state import RegistryState

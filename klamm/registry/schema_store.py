@@ -6,7 +6,7 @@ import logging
 from collections import deque
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -18,6 +18,7 @@ from klamm.registry.schemas_log import SchemasLog, load
 from klamm.registry.state import RegistryState
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Lane
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition

@@ -5,10 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from functools import cached_property
 from hashlib import md5
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 from uuid import UUID
 
 from klamm.registry.subjects import DEFAULT_CONTEXT, context_of, join_subject, split_subject
+from klamm.tuples import NamedTuple
 
 Json = dict[str, Any]
 KINDS: Final = ("JSON", "PROTOBUF", "AVRO")

@@ -6,7 +6,7 @@ import logging
 from contextlib import suppress
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.client.offsets import LATEST, Position, find_positions, list_offsets
 from klamm.client.reading import Consumed, Reader, RecordPace
@@ -17,6 +17,7 @@ from klamm.rest.errors import RestError
 from klamm.rest.v3_records import parse_time
 from klamm.schemas.exact_json import is_json, json_bytes, without_spaces, write_exact
 from klamm.schemas.record_json import as_base64
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.http.streamed_body import StreamedBody

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client import configs as operations
 from klamm.client.configs import BROKER, DEFAULT_SOURCE, SOURCES, TOPIC, TOPIC_SOURCE, Setting
@@ -11,6 +11,7 @@ from klamm.rest.call import Call
 from klamm.rest.errors import BAD_REQUEST, RestError
 from klamm.rest.v3_resources import Links, existing_broker, existing_topic, rows_of
 from klamm.rest.values import Json, as_object, optional
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.runtime.steps import Work

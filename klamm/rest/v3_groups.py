@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.client.groups import CLASSIC, CONSUMER, Group, Member, describe_group, group_lag, list_groups
 from klamm.kproto import errors
@@ -11,6 +11,7 @@ from klamm.rest.call import Call
 from klamm.rest.errors import RestError
 from klamm.rest.v3_resources import Links, rows_of
 from klamm.rest.values import Json
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.runtime.steps import Work

@@ -6,7 +6,8 @@ No clock moves, so all stored times are real ones. What has a time from before a
 from __future__ import annotations
 
 from bisect import bisect_left
-from typing import NamedTuple
+
+from klamm.tuples import NamedTuple
 
 
 class Advances(NamedTuple):

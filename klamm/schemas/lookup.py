@@ -10,7 +10,7 @@ import json
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import quote
 from uuid import UUID
 
@@ -19,6 +19,7 @@ from klamm.kproto.varint import read_varlong, write_varint
 from klamm.runtime.steps import waited
 from klamm.schemas import kinds
 from klamm.schemas.budget import LEVELS_MAX, Budget, TooMuchWorkError
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.http.message import Handler

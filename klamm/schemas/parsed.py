@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
-from typing import Final, NamedTuple, Protocol
+from typing import Final, Protocol
+
+from klamm.tuples import NamedTuple
 
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/_\s-]+={0,2}")
 NAME_LENGTH_MAX: Final = 1000

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import binascii
 import json
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.producing import NewRecord
 from klamm.schemas.exact_json import Number, json_bytes, read_exact, write_exact
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.client.reading import Consumed

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.schemas.exact_json import write_exact
 from klamm.schemas.lookup import Form, NoSchemaError, Schemas, naming_header
 from klamm.schemas.record_json import PARTS, DecodedRecord, as_base64, from_base64, from_object
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

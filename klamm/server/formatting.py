@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from klamm.kproto.uuids import uuid_bytes
 from klamm.log.dirs.log_dirs import LogDirs
@@ -18,6 +18,7 @@ from klamm.runtime.runtime import Runtime
 from klamm.server.config.addresses import parse_address
 from klamm.server.config.node_settings import is_standalone
 from klamm.server.config.profiles import CONTROLLER
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -17,6 +17,7 @@ from klamm.log.disk import checkpoint
 from klamm.log.disk.checkpoint import METADATA_TOPIC
 from klamm.metadata.storage_format import ACCEPT_LOSS, StorageError, partitions_in
 from klamm.server.replication.directory_reports import ASSIGNMENTS_PER_REQUEST_MAX, send_assignments
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition

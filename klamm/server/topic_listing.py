@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.request import ReachedAddress, located
 from klamm.kproto.uuids import uuid_text
 from klamm.metadata.image.cluster import ClusterImage, Endpoint
 from klamm.metadata.image.partition import PartitionRegistration
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.server.broker import Broker

@@ -10,7 +10,7 @@ import threading
 import weakref
 from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.errors import ClusterError
 from klamm.launch.node import NodeInProcess, Serving
@@ -23,6 +23,7 @@ from klamm.runtime.running_clock import RunningClock
 from klamm.server.config.profiles import DEFAULT_HOST
 from klamm.server.network.event_loop import new_event_loop
 from klamm.system.shared_process import sharing_process
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.control.order import Controlled

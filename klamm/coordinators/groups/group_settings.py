@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, Protocol
 
 from klamm.metadata.image.image import EMPTY, GROUP_RESOURCE, MetadataImage
+from klamm.tuples import NamedTuple
 
 QUICK_INTERVAL_MS: Final = 100
 """Between the heartbeats of a group that changes, if the coordinator sets the pace."""

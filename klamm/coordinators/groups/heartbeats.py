@@ -17,13 +17,14 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from klamm.coordinators.groups.epoch_group import EpochGroup
 from klamm.coordinators.groups.group_settings import QUICK_INTERVAL_MS
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply, mapped
 from klamm.runtime.steps import Scope, Work, waited
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.coordinators.groups.group_settings import GroupTimes

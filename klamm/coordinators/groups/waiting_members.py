@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple
 
 from klamm.coordinators.groups.classic.classic_group import COMPLETING_REBALANCE, PREPARING_REBALANCE, ClassicGroup
 from klamm.coordinators.groups.group import Group
+from klamm.tuples import NamedTuple
 
 
 class WaitingGroup(NamedTuple):

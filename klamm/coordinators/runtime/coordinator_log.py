@@ -6,7 +6,7 @@ Each append is one batch, so that it is replicated and replayed as a whole.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, NamedTuple, Protocol
+from typing import Final, Protocol
 
 from klamm.coordinators.runtime.coordinator_record import (
     CoordinatorRecord,
@@ -32,6 +32,7 @@ from klamm.kproto.records import (
 from klamm.kproto.schema import RecordBytes
 from klamm.log.machine import BatchTooLargeError
 from klamm.runtime.clock import Clock
+from klamm.tuples import NamedTuple
 
 
 class CoordinatorPartition(Protocol):

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable, Mapping
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
 
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.schema import Message
+from klamm.tuples import NamedTuple
 
 _INT16 = struct.Struct(">h")
 

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from enum import Enum
 from functools import partial
-from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
 from klamm.coordinators.runtime.coordinator_log import CoordinatorLog, CoordinatorPartition, coordinator_error
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, Entry
@@ -25,6 +25,7 @@ from klamm.log.machine import Decision, Driver
 from klamm.runtime.clock import Timer
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Lane
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataDelta, MetadataImage

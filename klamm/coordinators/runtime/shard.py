@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, Entry, RecordTypes
 from klamm.log.machine import Decision
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataDelta, MetadataImage

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
 from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
 from klamm.coordinators.runtime.shard import ShardSettings
@@ -21,6 +21,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.log.machine import Decision
 from klamm.runtime.clock import Timer
 from klamm.runtime.reply import Reply
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, EndTransaction, Entry
 from klamm.coordinators.shares.share_state import (
@@ -19,6 +19,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.share_state_records import ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue
 from klamm.log.machine import Decision
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.shard import Command

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, record_types
 from klamm.coordinators.shares.state_batches import StateBatch, cut, merge
 from klamm.kproto.share_state_records import ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue
 from klamm.kproto.uuids import uuid_text
+from klamm.tuples import NamedTuple
 
 SHARE_RECORD_TYPES: Final = record_types([(ShareSnapshotKey, ShareSnapshotValue), (ShareUpdateKey, ShareUpdateValue)])
 

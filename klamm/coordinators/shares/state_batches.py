@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import Final
+
+from klamm.tuples import NamedTuple
 
 AVAILABLE: Final = 0
 ACKNOWLEDGED: Final = 2

@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable, Iterable, Sequence
 from itertools import groupby
 from operator import itemgetter
-from typing import Final, NamedTuple, Protocol
+from typing import Final, Protocol
 
 from klamm.coordinators.transactions.transaction import State, Transaction
 from klamm.kproto import errors
@@ -18,6 +18,7 @@ from klamm.kproto.request import TopicPartition
 from klamm.kproto.schema import Message
 from klamm.runtime.clock import Clock
 from klamm.runtime.reply import Reply
+from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
 from klamm.coordinators.groups.consumer.topic_pattern import compile_pattern
 from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
@@ -34,6 +34,7 @@ from klamm.metadata.features import TRANSACTION_VERSION
 from klamm.runtime.clock import Timer
 from klamm.runtime.reply import Reply, mapped
 from klamm.runtime.steps import Lane, Work, in_parts
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition

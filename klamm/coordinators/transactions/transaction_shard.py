@@ -6,7 +6,7 @@ import logging
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, EndTransaction, Entry
 from klamm.coordinators.runtime.uncommitted import Uncommitted
@@ -20,6 +20,7 @@ from klamm.kproto.request import TopicPartition
 from klamm.kproto.transaction_records import TransactionLogKey
 from klamm.log.machine import Decision
 from klamm.runtime.steps import in_parts
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition

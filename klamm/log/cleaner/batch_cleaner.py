@@ -9,7 +9,7 @@ is copied unchanged, as rewriting it would hide the damage.
 from __future__ import annotations
 
 import struct
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import compression, records
 from klamm.kproto.records import (
@@ -31,6 +31,7 @@ from klamm.kproto.records import (
 )
 from klamm.log.cleaner.offset_map import map_key
 from klamm.log.cleaner.record_filter import Kept, kept_records, rewritten
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.log.cleaner.cleaned_segment import CleanedSegment

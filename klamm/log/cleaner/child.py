@@ -14,7 +14,7 @@ import sys
 from collections.abc import Callable, Generator
 from contextlib import suppress
 from pathlib import PurePath
-from typing import IO, Any, Final, NamedTuple
+from typing import IO, Any, Final
 
 from klamm.log.cleaner.cleaning import ChildEnded, CleanedGroup, Pass
 from klamm.log.cleaner.metrics import CleaningStats
@@ -25,6 +25,7 @@ from klamm.log.disk.disk import RealDisk
 from klamm.log.partition.swap import remove_cleaned
 from klamm.runtime.clock import StoppedClock
 from klamm.system.calls import SYSTEM
+from klamm.tuples import NamedTuple
 
 _POLL_S: Final = 0.05
 _ROOT: Final = str(PurePath(__file__).parents[3])

@@ -8,7 +8,7 @@ next step.
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import records
 from klamm.kproto.records import (
@@ -31,6 +31,7 @@ from klamm.log.cleaner.plan import CleaningPlan, PlannedSegment, grouped
 from klamm.log.cleaner.record_filter import iter_keys, put_keys
 from klamm.log.cleaner.txns import CleanedTransactions
 from klamm.log.segment.segment_file import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_stem
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk

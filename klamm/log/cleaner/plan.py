@@ -9,11 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.log.cleaner.batch_cleaner import LastRecord
 from klamm.log.log_config import INT64_MAX
 from klamm.runtime.advances import Advances
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.log.partition.partition_log import PartitionLog

@@ -12,7 +12,7 @@ import logging
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -32,6 +32,7 @@ from klamm.log.partition.partition_metadata import InconsistentTopicId
 from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Lane, do_at_once, in_parts
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition

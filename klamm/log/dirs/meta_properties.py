@@ -5,9 +5,10 @@ Java properties, version 1. Every log directory has one, with its own directory 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.uuids import uuid_bytes, uuid_text
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Container, Mapping
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.records import LOG_OVERHEAD
 from klamm.log.dirs.leftovers import (
@@ -22,6 +22,7 @@ from klamm.log.disk import checkpoint
 from klamm.log.disk.checkpoint import METADATA_TOPIC
 from klamm.log.disk.log_dir import LogDir, LogDirError
 from klamm.log.segment.segment_file import LOG_SUFFIX, file_stem
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition

@@ -6,9 +6,9 @@ Producers choose the timestamps of their records, so only the offset shows wheth
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
 
 from klamm.runtime.advances import Advances
+from klamm.tuples import NamedTuple
 
 
 class Mark(NamedTuple):

@@ -14,7 +14,7 @@ from __future__ import annotations
 import logging
 import struct
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
@@ -36,6 +36,7 @@ from klamm.log.producers.producer_state import read_marker
 from klamm.log.segment.segment import LogSegment
 from klamm.log.segment.segment_file import SNAPSHOT_SUFFIX, file_stem, rename_all
 from klamm.runtime.reply import Reply
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Callable

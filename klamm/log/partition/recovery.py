@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import errno
 import logging
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import remove_unless_busy
@@ -31,6 +31,7 @@ from klamm.log.segment.segment_file import (
     file_stem,
 )
 from klamm.log.segment.segments import Segments
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk

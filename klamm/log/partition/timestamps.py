@@ -5,12 +5,13 @@ The time index limits the search to a few batches, and only the one with the res
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import records
 from klamm.kproto.record_walk import OUT_OF_TIME, walk
 from klamm.kproto.records import HEADER_SIZE, LOG_OVERHEAD, NO_TIMESTAMP
 from klamm.log.log_config import INT64_MAX
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.records import Batch

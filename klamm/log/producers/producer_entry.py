@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.kproto.records import NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP
+from klamm.tuples import NamedTuple
 
 BATCHES_KEPT: Final = 5
 NO_TXN: Final = -1

@@ -10,13 +10,14 @@ from __future__ import annotations
 import struct
 from collections import deque
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import NO_PRODUCER_EPOCH, NO_SEQUENCE
 from klamm.log.producers.producer_entry import BATCHES_KEPT, NO_TXN, BatchMetadata, BatchRow, ProducerStateEntry
 from klamm.log.segment.txn_index import AbortedTxn
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

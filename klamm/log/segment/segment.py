@@ -9,12 +9,13 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.records import HEADER, LOG_OVERHEAD, MAGIC, NO_TIMESTAMP
 from klamm.log.segment.indexes import CorruptIndex, OffsetIndex, TimeIndex
 from klamm.log.segment.segment_file import OFFSET_INDEX_SUFFIX, SPAN, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, SegmentFile
 from klamm.log.segment.txn_index import AbortedTxn, TxnIndex
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk

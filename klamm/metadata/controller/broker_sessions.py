@@ -7,11 +7,12 @@ includes which brokers are shutting down, and the offset that the others must ha
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 from klamm.log.machine import CancelTimer, Decision, SetTimer
 from klamm.metadata.image.cluster import BrokerRegistration
 from klamm.metadata.image.image import MetadataImage
+from klamm.tuples import NamedTuple
 
 UNKNOWN_OFFSET = -1
 """The metadata offset of a broker that has not sent a heartbeat to this controller."""

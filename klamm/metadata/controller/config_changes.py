@@ -9,10 +9,11 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.tuples import NamedTuple
 
 CHANGES_MAX = 1024
 """The most changes for one resource: many times the number of existing keys."""

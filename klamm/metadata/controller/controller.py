@@ -7,7 +7,6 @@ changes are undone by dropping the image. `seal` returns the image after each ba
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import NamedTuple
 
 from klamm.kproto.metadata_records import AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord
 from klamm.kproto.schema import Message
@@ -29,6 +28,7 @@ from klamm.metadata.controller.scram import ScramControl
 from klamm.metadata.controller.topics import TopicControl, TopicDefaults
 from klamm.metadata.image.image import MetadataDelta, MetadataImage
 from klamm.runtime.entropy import Entropy
+from klamm.tuples import NamedTuple
 
 
 class ControllerSettings(NamedTuple):

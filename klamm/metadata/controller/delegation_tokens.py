@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -18,6 +18,7 @@ from klamm.log.machine import Decision
 from klamm.metadata.features import is_delegation_token_supported
 from klamm.metadata.image.image import MetadataImage
 from klamm.runtime.entropy import Entropy
+from klamm.tuples import NamedTuple
 
 _TIME_MAX: Final = (1 << 63) - 1
 

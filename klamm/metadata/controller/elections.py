@@ -7,7 +7,6 @@ unclean leaders every five minutes where a topic allows it. The timers are those
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import NamedTuple
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -20,6 +19,7 @@ from klamm.metadata.image.image import MetadataImage
 from klamm.metadata.image.partition import PartitionRegistration
 from klamm.metadata.image.topics import TopicImage
 from klamm.runtime.steps import Work, in_parts
+from klamm.tuples import NamedTuple
 
 PREFERRED, UNCLEAN = 0, 1
 """Election types of ElectLeaders."""

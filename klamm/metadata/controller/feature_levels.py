@@ -7,7 +7,7 @@ Unlike Kafka, klamm rejects levels of metadata.version at which it cannot write 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final, NamedTuple, Protocol
+from typing import Final, Protocol
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -21,6 +21,7 @@ from klamm.metadata.controller.leadership import MIN_INSYNC_REPLICAS
 from klamm.metadata.features import ELR_VERSION, KRAFT_VERSION, METADATA_VERSION, VersionRange
 from klamm.metadata.image.image import BROKER_RESOURCE, MetadataImage
 from klamm.runtime.steps import Work, in_parts
+from klamm.tuples import NamedTuple
 
 _UPDATES_PER_STEP = 256
 UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE = 1, 2, 3

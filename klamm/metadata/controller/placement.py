@@ -7,10 +7,11 @@ replicas are spread evenly. The first rack and broker are random.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import NamedTuple, TypeVar
+from typing import TypeVar
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.tuples import NamedTuple
 
 T = TypeVar("T")
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple
 
 from klamm.kproto.metadata_records import ProducerIdsRecord
 from klamm.kproto.schema import Message
 from klamm.log.machine import Decision
 from klamm.metadata.controller.brokers import BrokerControl
 from klamm.metadata.image.image import MetadataImage
+from klamm.tuples import NamedTuple
 
 BLOCK_SIZE = 1000
 

@@ -6,11 +6,11 @@ During a reassignment the partition has both the new and the old replicas.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.metadata.image.partition import PartitionRegistration
+from klamm.tuples import NamedTuple
 
 
 class Reassignment(NamedTuple):

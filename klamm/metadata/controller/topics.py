@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import NamedTuple
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -32,6 +31,7 @@ from klamm.metadata.image.image import BROKER_RESOURCE, TOPIC_RESOURCE, Metadata
 from klamm.metadata.image.partition import RECOVERED, PartitionRegistration
 from klamm.runtime.entropy import Entropy
 from klamm.runtime.steps import Work, in_parts
+from klamm.tuples import NamedTuple
 
 PARTITIONS_PER_REQUEST_MAX = 10_000
 _TOPICS_PER_STEP = 8

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
 
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.metadata_records import (
@@ -13,6 +12,7 @@ from klamm.kproto.metadata_records import (
 )
 from klamm.kproto.uuids import LOST_DIR, MIGRATING_DIR, UNASSIGNED_DIR
 from klamm.metadata.features import VersionRange
+from klamm.tuples import NamedTuple
 
 
 class Endpoint(NamedTuple):

@@ -7,7 +7,7 @@ the caller: a delta gets no aborted records.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple
+from typing import Any
 
 from klamm.kproto import metadata_records as m
 from klamm.kproto.errors import ProtocolError
@@ -21,6 +21,7 @@ from klamm.metadata.image.cluster import (
     controller_from_record,
 )
 from klamm.metadata.image.topics import EMPTY_TOPICS, TopicsDelta, TopicsImage
+from klamm.tuples import NamedTuple
 
 TOPIC_RESOURCE = 2
 BROKER_RESOURCE = 4

@@ -7,10 +7,10 @@ leader is the same.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
 
 from klamm.kproto.metadata_records import PartitionChangeRecord, PartitionRecord
 from klamm.kproto.uuids import MIGRATING_DIR
+from klamm.tuples import NamedTuple
 
 NO_LEADER = -1
 NO_LEADER_CHANGE = -2

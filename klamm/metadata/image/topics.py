@@ -7,7 +7,6 @@ partitions of other topics.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import NamedTuple
 
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.metadata_records import (
@@ -19,6 +18,7 @@ from klamm.kproto.metadata_records import (
 )
 from klamm.kproto.uuids import uuid_text
 from klamm.metadata.image.partition import PartitionRegistration, from_record
+from klamm.tuples import NamedTuple
 
 
 class TopicImage(NamedTuple):

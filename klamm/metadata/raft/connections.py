@@ -6,7 +6,9 @@ If a pending request is dropped, its response is ignored.
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
+
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

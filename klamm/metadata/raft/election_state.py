@@ -6,9 +6,9 @@ It must be on disk before anything that depends on it is sent or written.
 from __future__ import annotations
 
 import json
-from typing import NamedTuple
 
 from klamm.kproto.uuids import ZERO, uuid_bytes, uuid_text
+from klamm.tuples import NamedTuple
 
 FILE = "quorum-state"
 NO_NODE = -1

@@ -6,9 +6,10 @@ The core updates it with each effect that changes the log, before that effect is
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
+from klamm.tuples import NamedTuple
 
 
 class OffsetAndEpoch(NamedTuple):

@@ -6,13 +6,14 @@ partition; an error of the whole response reaches the core as `RequestFailed`.
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
 
 from klamm.kproto import errors
 from klamm.kproto.schema import Message
 from klamm.metadata.features import VersionRange
 from klamm.metadata.raft.log_index import OffsetAndEpoch
 from klamm.metadata.raft.voters import ReplicaKey, Voter, VoterEndpoint
+from klamm.tuples import NamedTuple
 
 UNKNOWN_OFFSET = -1
 

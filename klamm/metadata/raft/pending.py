@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 from klamm.metadata.raft.messages import FetchRequest
 from klamm.metadata.raft.voters import ReplicaKey, VoterEndpoint
+from klamm.tuples import NamedTuple
 
 
 class ParkedFetch(NamedTuple):

@@ -5,7 +5,7 @@ Separate from `events.py` because a single node has to start fast and never uses
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
 
 from klamm.metadata.raft.connections import Node
 from klamm.metadata.raft.events import (
@@ -24,6 +24,7 @@ from klamm.metadata.raft.events import (
 from klamm.metadata.raft.log_index import OffsetAndEpoch
 from klamm.metadata.raft.messages import FetchedBatch, RaftRequest, RaftResponse
 from klamm.metadata.raft.voters import VoterSet
+from klamm.tuples import NamedTuple
 
 # Inputs.
 

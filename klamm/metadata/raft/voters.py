@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, NamedTuple, cast
+from typing import Any, cast
 
 from klamm.kproto.control_records import VotersRecord
 from klamm.kproto.uuids import ZERO, uuid_text
 from klamm.metadata.features import KRAFT_VERSION, SUPPORTED, VersionRange
+from klamm.tuples import NamedTuple
 
 
 class VoterEndpoint(NamedTuple):

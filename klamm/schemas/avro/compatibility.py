@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.schemas.avro.schema import NAMED, PRIMITIVES, AvroSchema, Field
 from klamm.schemas.parsed import CHANGES_MAX, Work
+from klamm.tuples import NamedTuple
 
 _PROMOTIONS: Final = {
     "long": frozenset({"int"}),

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.metadata.controller.hash_order import in_hash_order
 from klamm.schemas.parsed import CHANGES_MAX
 from klamm.schemas.protobuf.names import Found, Names, joined
 from klamm.schemas.protobuf.tree import Enum, Field, Message
+from klamm.tuples import NamedTuple
 
 _INTEGER: Final = "integer"
 _GROUPS: Final = {

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from functools import cache, cached_property
-from typing import NamedTuple
 
 from klamm.schemas.parsed import NAME_LENGTH_MAX, InvalidSchemaError
 from klamm.schemas.protobuf.built_in import PATHS, built_in
 from klamm.schemas.protobuf.tree import SCALARS, Enum, Field, File, Message, Type
+from klamm.tuples import NamedTuple
 
 
 class Found(NamedTuple):

@@ -6,10 +6,10 @@ Works on the text of settings. Advertised addresses change as well if they were 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
 
 from klamm.kproto.request import LOCALHOST, LOOPBACK
 from klamm.server.config.listeners import ADVERTISED, ANY_HOST, CONTROLLER_NAMES, LISTENERS
+from klamm.tuples import NamedTuple
 
 
 class _Entry(NamedTuple):

@@ -7,7 +7,7 @@ DEFAULT_CONFIG: clients compare them.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.metadata.controller.hash_order import in_hash_order
 from klamm.server.config.definitions import (
@@ -24,6 +24,7 @@ from klamm.server.config.definitions import (
 from klamm.server.config.keys import TYPE_CODES, ConfigKey, Required, Value
 from klamm.server.config.layers import Layers, inherited_values, unit_ms
 from klamm.server.config.values import parse, render
+from klamm.tuples import NamedTuple
 
 # ConfigSource of DescribeConfigs.
 UNKNOWN_SOURCE: Final = 0

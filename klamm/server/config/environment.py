@@ -10,11 +10,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.server.config.definitions import broker_key, listener_base_name
 from klamm.server.config.properties import PropertiesError, decode, unescape_value
 from klamm.server.config.values import ConfigError
+from klamm.tuples import NamedTuple
 
 PREFIX: Final = "KAFKA_"
 BITNAMI_PREFIX: Final = "KAFKA_CFG_"

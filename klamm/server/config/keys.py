@@ -6,7 +6,9 @@ documentation of the keys is in `docs/`, which is imported when needed.
 
 from __future__ import annotations
 
-from typing import Final, Literal, NamedTuple
+from typing import Final, Literal
+
+from klamm.tuples import NamedTuple
 
 Type = Literal["BOOLEAN", "STRING", "INT", "SHORT", "LONG", "DOUBLE", "LIST", "CLASS", "PASSWORD"]
 BOOLEAN: Final = "BOOLEAN"

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.server.config.definitions import BROKER, GROUP, TOPIC, Kind, definitions
 from klamm.server.config.keys import Required, Value
 from klamm.server.config.values import parse
+from klamm.tuples import NamedTuple
 
 _UNITS_MS: Final = (("minutes", 60_000), ("hours", 3_600_000))
 # A dynamic value overrides static synonyms in other units: Kafka removes those from its properties.

@@ -7,11 +7,12 @@ A setting can have three forms, of which the first one that is set applies: `lis
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.server.config.definitions import BROKER, broker_key, definitions
 from klamm.server.config.keys import ConfigKey
 from klamm.server.config.values import ConfigError, parse
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.server.config.broker_config import BrokerConfig

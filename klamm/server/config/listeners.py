@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final, NamedTuple, Protocol
+from typing import Final, Protocol
 
 from klamm.server.config.addresses import PORT_MAX, parse_voters
 from klamm.server.config.keys import Value
 from klamm.server.config.values import REQUIREMENT, ConfigError, split_list
+from klamm.tuples import NamedTuple
 
 _ENDPOINT: Final = r"(.*)://\[?([0-9a-zA-Z\-%._:]*)\]?:([0-9]+)"
 _NON_ROUTABLE: Final = "0.0.0.0"

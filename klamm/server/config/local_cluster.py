@@ -6,12 +6,13 @@ Brokers have the ids 1, 2, ...; without separate controllers they have both role
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.server.config.addresses import address_text
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.profiles import CONTROLLER, DEFAULT_HOST
 from klamm.server.config.values import ConfigError
+from klamm.tuples import NamedTuple
 
 CONTROLLER_ID_FIRST: Final = 101
 """Separate controllers have the ids 101, 102, ..."""

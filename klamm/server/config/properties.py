@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.system.text_files import EncodingError, decode_text
+from klamm.tuples import NamedTuple
 
 _BLANK: Final = " \t\f"
 _SEPARATOR: Final = re.compile(r"(?:[^\\=: \t\f]|\\.)*", re.DOTALL)

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.server.config.keys import Value
+from klamm.tuples import NamedTuple
 
 DEFAULT: Final = "default"
 PROFILE: Final = "profile"

@@ -7,12 +7,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.server.config.authorizer_settings import ACL_AUTHORIZERS, CLASS_NAME, STANDARD_AUTHORIZER, is_open_by_default
 from klamm.server.config.listener_settings import OAUTHBEARER, SERVER_HANDLER, ListenerSettings
 from klamm.server.config.listeners import PROTECTED
 from klamm.server.config.values import ConfigError
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.server.config.setting import Setting

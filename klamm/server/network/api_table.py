@@ -7,7 +7,7 @@ quotas are those of Kafka, but requests between nodes are never throttled.
 from __future__ import annotations
 
 from enum import Enum, auto
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.kproto import apis
 from klamm.kproto.apis import APIS, Api
@@ -15,6 +15,7 @@ from klamm.server.quotas.quota import Quota
 from klamm.server.security import api_rules as rules
 from klamm.server.security.access import NO_CHECK, Access, on_cluster, on_configs, on_group, on_topics
 from klamm.server.security.permissions import Operation, ResourceType
+from klamm.tuples import NamedTuple
 
 SMALL_FRAME_BYTES: Final = 16384
 """Larger requests are decoded in steps."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakSet
 
 from klamm.faults import rules
@@ -18,6 +18,7 @@ from klamm.kproto.errors import ProtocolError
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import waited
 from klamm.server.topic_listing import ImageNames
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence

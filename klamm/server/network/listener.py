@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from typing import Final, NamedTuple, Protocol
+from typing import Final, Protocol
 
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.frame import SCRATCH_BYTES, SpareBuffers
@@ -17,6 +17,7 @@ from klamm.server.network.memory import RequestMemory
 from klamm.server.network.responses import Encoded
 from klamm.server.quotas.connection_quotas import ConnectionQuotas, canonical
 from klamm.system.tcp import seen_from
+from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)
 

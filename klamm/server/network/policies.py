@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from klamm.server.network.request_counts import is_node
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.request import RequestContext

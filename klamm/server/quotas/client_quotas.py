@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import apis
 from klamm.metadata.image.client_quotas import CLIENT_ID, USER
 from klamm.server.quotas import mutations
 from klamm.server.quotas.quota import Quota
 from klamm.server.quotas.rate import Rate, TokenBucket
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.request import RequestContext

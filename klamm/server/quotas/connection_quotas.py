@@ -11,9 +11,10 @@ import asyncio
 import logging
 import socket
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 from klamm.server.quotas.rate import Rate
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock, Timer

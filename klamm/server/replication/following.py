@@ -7,9 +7,10 @@ the leader's log differs there, the response says from where. Only rules: no log
 from __future__ import annotations
 
 import enum
-from typing import Final, NamedTuple, Protocol
+from typing import Final, Protocol
 
 from klamm.kproto import errors
+from klamm.tuples import NamedTuple
 
 
 class FollowedLog(Protocol):

@@ -7,9 +7,10 @@ clock), offsets and the metadata's state of brokers, and executes the decisions.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.kproto import errors
+from klamm.tuples import NamedTuple
 
 UNKNOWN: Final = -1
 """An offset or broker epoch that is not known yet."""

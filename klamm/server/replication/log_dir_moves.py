@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import logging
 import os
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.log.dirs import future_log
 from klamm.log.disk.log_dir import FileInUse
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Callable

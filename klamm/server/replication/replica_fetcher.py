@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -18,6 +18,7 @@ from klamm.server.replication import following
 from klamm.server.replication.fetched_partition import Data, FetchedPartition, Key, Position
 from klamm.server.replication.following import State, Verdict
 from klamm.server.replication.leader_offsets import LeaderOffsets
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Callable

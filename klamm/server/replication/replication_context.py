@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from klamm.metadata.image.image import BROKER_RESOURCE, EMPTY
 from klamm.server.network.broker_channels import BrokerChannels
@@ -17,6 +17,7 @@ from klamm.server.replication.following import fetch_version
 from klamm.server.replication.isr import UNKNOWN
 from klamm.server.replication.replica_fetcher import FetcherPorts, FetcherSettings
 from klamm.server.replication.replica_fetchers import ReplicaFetchers
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.client.channel import Channels

@@ -7,13 +7,14 @@ from __future__ import annotations
 
 from collections import deque
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.metadata.image.image import EMPTY
 from klamm.runtime.reply import Reply
 from klamm.server.replication.transaction_partitions import Operation
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.log.partition.partition_log import Appended

@@ -6,9 +6,10 @@ The rules themselves are in the table of APIs (`server/network/api_table.py`).
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.server.security.permissions import Operation, ResourceType
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.request import RequestContext

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from bisect import insort
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.metadata.image.acls import ALL, DENY, LITERAL, WILDCARD
 from klamm.metadata.image.address_ranges import AddressRange, is_in_range, parse_range
 from klamm.server.quotas.connection_quotas import canonical
 from klamm.server.security.permissions import Operation
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.metadata_records import AccessControlEntryRecord

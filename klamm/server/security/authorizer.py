@@ -6,7 +6,7 @@ from collections.abc import Callable
 from copy import copy
 from functools import cache
 from types import GeneratorType
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors
 from klamm.kproto.codec import decode_in_steps, encode_in_steps
@@ -18,6 +18,7 @@ from klamm.server.network.error_responses import error_rows, refusal
 from klamm.server.network.portions import completed
 from klamm.server.security.access import Check
 from klamm.server.security.permissions import CLUSTER, Authorizer, Operation, Resource, ResourceType, log_denial
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.request import RequestContext

@@ -10,9 +10,10 @@ from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 from operator import attrgetter
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.server.shares.delivery import ACQUIRED, UNREAD, Batch, Delivery, Span
+from klamm.tuples import NamedTuple
 
 _THROTTLED_COUNT_MIN: Final = 2
 

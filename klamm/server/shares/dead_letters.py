@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -17,6 +17,7 @@ from klamm.kproto.records import HEADER_SIZE, Record, batches, build_batch, iter
 from klamm.metadata.features import SHARE_VERSION
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scope, Work
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.metadata.image.topics import TopicImage

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.metadata.image.image import EMPTY, GROUP_RESOURCE
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataImage

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.coordinators.shares.state_batches import ARCHIVED, ARCHIVING, StateBatch
@@ -20,6 +20,7 @@ from klamm.server.shares.dead_letters import FAILED, REJECTED, DeadLetter, DeadL
 from klamm.server.shares.delivery import REJECT, RENEW, Acknowledgement, Delivery
 from klamm.server.shares.share_group_settings import ShareGroupSettings, reset_duration_ms
 from klamm.server.shares.share_records import ShareRecords, readable_bytes
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock, Timer

@@ -6,10 +6,11 @@ Unlike those of Fetch they belong to a member of a group, and end with its conne
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.tuples import NamedTuple
 
 OPENS: Final = 0
 ENDS: Final = -1

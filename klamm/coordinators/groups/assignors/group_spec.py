@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Set
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
+
+from klamm.tuples import NamedTuple
 
 Assignment: TypeAlias = Mapping[bytes, Set[int]]
 """Topic id -> partitions. A topic without partitions is left out."""

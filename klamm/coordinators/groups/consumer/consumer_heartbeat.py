@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
-from typing import NamedTuple
 
 from klamm.coordinators.groups.consumer import consumer_records as records
 from klamm.coordinators.groups.consumer import heartbeat_checks as checks
@@ -43,6 +42,7 @@ from klamm.kproto.uuids import uuid_text
 from klamm.log.machine import Decision
 from klamm.runtime.clock import Clock
 from klamm.runtime.entropy import Entropy
+from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from enum import IntEnum
-from typing import Final, NamedTuple, Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias
+
+from klamm.tuples import NamedTuple
 
 Owned: TypeAlias = Mapping[bytes, Mapping[int, int]]
 """Topic id -> partition -> epoch in which it was assigned."""

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.coordinators.groups.consumer.consumer_member import ClassicProtocol
 from klamm.kproto.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from klamm.kproto.errors import ProtocolError
 from klamm.metadata.image.topics import TopicsImage
+from klamm.tuples import NamedTuple
 
 CONSUMER: Final = "consumer"
 """The protocol type of consumers."""

@@ -5,12 +5,13 @@ Python's `re` has another syntax, and its time can grow exponentially, which wou
 
 from __future__ import annotations
 
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from klamm.coordinators.groups.consumer import pattern_classes as classes
 from klamm.coordinators.groups.consumer.pattern_classes import CharTest, PatternError
 from klamm.kproto import errors
 from klamm.runtime.steps import Work
+from klamm.tuples import NamedTuple
 
 REPEATS_MAX: Final = 1000
 NESTING_MAX: Final = 200

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence, Set
-from typing import NamedTuple
 
 from klamm.coordinators.groups.assignors.group_spec import Assignment
 from klamm.coordinators.groups.consumer.consumer_member import (
@@ -16,6 +15,7 @@ from klamm.coordinators.groups.consumer.consumer_member import (
 )
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.tuples import NamedTuple
 
 
 class Target(NamedTuple):

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.coordinators.groups.consumer.consumer_member import ConsumerMember
 from klamm.coordinators.runtime.partitioner import java_bucket
+from klamm.tuples import NamedTuple
 
 
 class ResolvedPattern(NamedTuple):

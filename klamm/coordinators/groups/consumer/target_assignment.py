@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Set
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.coordinators.groups.assignors.group_spec import Assignment, GroupSpec, MemberSpec
 from klamm.coordinators.groups.assignors.java_order import member_order, name_order
@@ -12,6 +12,7 @@ from klamm.coordinators.groups.consumer.consumer_group import ConsumerGroup
 from klamm.coordinators.groups.consumer.consumer_member import ConsumerMember
 from klamm.coordinators.groups.consumer.subscriptions import Subscriptions
 from klamm.coordinators.groups.group_topics import GroupTopics
+from klamm.tuples import NamedTuple
 
 NO_PARTITIONS: Final[Assignment] = {}
 

@@ -5,7 +5,7 @@ The expression becomes an automaton whose combined states are found, and remembe
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.coordinators.groups.consumer.pattern_classes import WORD, CharTest
 from klamm.coordinators.groups.consumer.pattern_syntax import (
@@ -19,6 +19,7 @@ from klamm.coordinators.groups.consumer.pattern_syntax import (
     parse,
 )
 from klamm.runtime.steps import Pace, Work
+from klamm.tuples import NamedTuple
 
 SIZE_MAX: Final = 100_000
 """The elements of an expression, with repetitions written out. A request has at most 32,767 characters for one."""

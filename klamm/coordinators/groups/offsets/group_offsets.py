@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Set
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.coordinators.groups.offsets.offset_table import CommittedOffset, TopicOffsets, has_topic_id
 from klamm.coordinators.runtime.uncommitted import Key
@@ -11,6 +11,7 @@ from klamm.kproto import errors
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from klamm.kproto.schema import ZERO_UUID
 from klamm.runtime.steps import Work
+from klamm.tuples import NamedTuple
 
 FetchRequest = OffsetFetchRequest.OffsetFetchRequestGroup
 FetchGroup = OffsetFetchResponse.OffsetFetchResponseGroup

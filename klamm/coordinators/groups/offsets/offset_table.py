@@ -6,10 +6,11 @@ Only applied records change them. The marker of a transaction commits or drops i
 from __future__ import annotations
 
 from collections.abc import Iterator, Set
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 from klamm.kproto.group_records import OffsetCommitKey, OffsetCommitValue
 from klamm.kproto.schema import ZERO_UUID
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.uncommitted import Uncommitted

@@ -5,7 +5,7 @@ A commit is one step, as it is atomic. It should take little time, however many 
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.coordinators.groups.group_records import offset_record
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
@@ -13,6 +13,7 @@ from klamm.kproto import errors
 from klamm.kproto.group_records import OffsetCommitValue
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from klamm.runtime.steps import Work
+from klamm.tuples import NamedTuple
 
 CommitTopic = OffsetCommitResponse.OffsetCommitResponseTopic
 CommitPartition = CommitTopic.OffsetCommitResponsePartition

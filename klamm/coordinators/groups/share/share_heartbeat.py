@@ -7,7 +7,6 @@ others can go on with the same partitions.
 from __future__ import annotations
 
 import logging
-from typing import NamedTuple
 
 from klamm.coordinators.groups.assignors.group_spec import Assignment, MemberSpec
 from klamm.coordinators.groups.assignors.java_order import member_order, name_order
@@ -35,6 +34,7 @@ from klamm.kproto.messages.share_group_heartbeat import (
 from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
 from klamm.runtime.clock import Clock
+from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)
 

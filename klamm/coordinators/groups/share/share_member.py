@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.coordinators.groups.assignors.group_spec import Assignment
+from klamm.tuples import NamedTuple
 
 NOTHING: Final[Assignment] = {}
 

@@ -6,7 +6,7 @@ The share coordinator keeps them. A group records what it is about to request th
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
 
 from klamm.coordinators.groups.group import Groups
 from klamm.coordinators.groups.group_topics import GroupTopics
@@ -27,6 +27,7 @@ from klamm.kproto.messages.delete_share_group_offsets import (
 from klamm.kproto.schema import ZERO_UUID
 from klamm.log.machine import Decision
 from klamm.metadata.image.topics import TopicImage, TopicsImage
+from klamm.tuples import NamedTuple
 
 AlteredTopic = AlterShareGroupOffsetsResponse.AlterShareGroupOffsetsResponseTopic
 AlteredPartition = AlteredTopic.AlterShareGroupOffsetsResponsePartition

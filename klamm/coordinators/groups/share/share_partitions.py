@@ -6,9 +6,10 @@ A member gets a partition once its state is initialized. Values are immutable; e
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Set
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
 
 from klamm.metadata.image.topics import TopicsImage
+from klamm.tuples import NamedTuple
 
 ByTopic: TypeAlias = Mapping[bytes, Set[int]]
 """Topic id -> partitions."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.coordinators.groups.assignors.java_order import filled_order, string_hash
 from klamm.coordinators.groups.streams.topology import Subtopology, Topology, sources
@@ -11,6 +11,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.streams_group_records import TopicInfo
 from klamm.metadata.image.topics import TopicsImage
+from klamm.tuples import NamedTuple
 
 MISSING_SOURCES: Final = 1
 WRONG_PARTITIONS: Final = 2

@@ -8,7 +8,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping
 from functools import partial
-from typing import NamedTuple
 
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 from klamm.coordinators.groups.epoch_group import Sessions
@@ -49,6 +48,7 @@ from klamm.kproto.messages.streams_group_heartbeat import StreamsGroupHeartbeatR
 from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
 from klamm.runtime.clock import Clock
+from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)
 

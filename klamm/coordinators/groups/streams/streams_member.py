@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import IntEnum
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.coordinators.groups.streams.tasks import NO_TASKS, Task, Tasks
+from klamm.tuples import NamedTuple
 
 
 class MemberState(IntEnum):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from sys import intern
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.coordinators.groups.shared_values import shared_set
 from klamm.coordinators.groups.streams.streams_member import MemberState, StreamsMember
@@ -12,6 +12,7 @@ from klamm.coordinators.groups.streams.tasks import Task, TaskRow, Tasks, TaskSe
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import streams_group_records as s
 from klamm.kproto.schema import Message
+from klamm.tuples import NamedTuple
 
 STREAMS_GROUP_KEYS: Final[tuple[type[Message], ...]] = (
     s.StreamsGroupMetadataKey,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
 
 from klamm.coordinators.groups.group_settings import StreamsValues
 from klamm.coordinators.groups.streams.configured_topology import ConfiguredTopology
@@ -18,6 +17,7 @@ from klamm.kproto.messages.streams_group_heartbeat import (
     TaskIds,
 )
 from klamm.kproto.streams_group_records import TopicInfo
+from klamm.tuples import NamedTuple
 
 _STALE_TOPOLOGY, _SHUTDOWN, _DELAYED, _MISSING_TAGS = 0, 4, 5, 6
 

@@ -8,11 +8,11 @@ influence.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
-from typing import NamedTuple
 
 from klamm.coordinators.groups.assignors.java_order import filled_order, process_order, string_hash
 from klamm.coordinators.groups.assignors.java_queue import JavaQueue
 from klamm.coordinators.groups.streams.tasks import NO_TASKS, Task, Tasks
+from klamm.tuples import NamedTuple
 
 
 class TaskMember(NamedTuple):

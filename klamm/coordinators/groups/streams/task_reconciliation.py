@@ -5,12 +5,11 @@ A task whose role changes stays with its member, so that its state need not be r
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 from klamm.coordinators.groups.streams.streams_member import MemberState, StreamsMember
 from klamm.coordinators.groups.streams.tasks import ACTIVE, NO_TASKS, WARMUP, Task, TaskHolders, Tasks
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.tuples import NamedTuple
 
 
 class Target(NamedTuple):

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Set
-from typing import Final, NamedTuple, Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias
+
+from klamm.tuples import NamedTuple
 
 Task: TypeAlias = tuple[str, int]
 """Subtopology and partition."""

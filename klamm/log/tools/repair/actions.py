@@ -7,7 +7,9 @@ and has their position. Kafka and klamm ignore such files, and delete them with 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
+
+from klamm.tuples import NamedTuple
 
 ERROR: Final = "error"
 """Data is damaged or inconsistent, or a broker would not start."""

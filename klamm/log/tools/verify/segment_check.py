@@ -6,7 +6,7 @@ After damage it continues with the next valid batch, to report all errors of a f
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import records
 from klamm.kproto.errors import ProtocolError
@@ -15,6 +15,7 @@ from klamm.log.segment.segment_file import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME
 from klamm.log.tools.dump.batch_walk import BatchAt, Unreadable, find_batch, walk
 from klamm.log.tools.verify.findings import ERROR, INFO, WARNING, Damage, Finding, Report
 from klamm.log.tools.verify.index_check import OffsetIndexCheck, TimeIndexCheck
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.records import Batch

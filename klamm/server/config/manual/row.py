@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, Literal, NamedTuple
+from typing import Final, Literal
+
+from klamm.tuples import NamedTuple
 
 EFFECTIVE: Final = "effective"
 REFUSED: Final = "refused"

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
 from klamm.runtime.reply import Reply
+from klamm.tuples import NamedTuple
 
 
 class AuthenticationError(Exception):

@@ -11,7 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.server.config.environment import JAAS_FILE
 from klamm.server.config.listener_settings import JAAS_CONFIG, ListenerSettings
@@ -19,6 +19,7 @@ from klamm.server.config.system_properties import expand
 from klamm.server.config.values import ConfigError
 from klamm.system.paths import of_file_url
 from klamm.system.text_files import decode_leniently
+from klamm.tuples import NamedTuple
 
 _GAP: Final = re.compile(r"(?:[\0- ]+|/\*.*?(?:\*/|\Z)|/[^\n]*)*", re.DOTALL)
 _QUOTED: Final = re.compile(r"""(["'])((?:(?!\1)[^\\\n]|\\.)*)(\1?)""", re.DOTALL)

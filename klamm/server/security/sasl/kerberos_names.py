@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.server.config.values import ConfigError
 from klamm.server.security.java_regex import JavaPattern
+from klamm.tuples import NamedTuple
 
 _SETTING: Final = "sasl.kerberos.principal.to.local.rules"
 _NAME: Final = re.compile(r"([^/@]*)(?:/([^/@]*))?@([^/@]*)")

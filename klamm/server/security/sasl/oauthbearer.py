@@ -5,10 +5,11 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Callable
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.runtime.reply import Reply
 from klamm.server.security.sasl.exchange import AuthenticationError, Identity
+from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)
 

@@ -7,10 +7,11 @@ import hmac
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Callable
-from typing import Final, NamedTuple
+from typing import Final
 
 from klamm.metadata.scram_keys import HASHES, ITERATIONS_MIN
 from klamm.server.security.sasl.exchange import AuthenticationError, Identity
+from klamm.tuples import NamedTuple
 
 _DIGITS: Final = b"0123456789abcdefghijklmnopqrstuvwxyz"
 _NAME: Final = r"(?:[\x01-\x2b\x2d-\x3c\x3e-\x7f]|=2C|=3D|[^\x00-\x7f])+"

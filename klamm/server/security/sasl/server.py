@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Mapping
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import apis, errors
 from klamm.kproto.apis import APIS
@@ -16,6 +16,7 @@ from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest, SaslHands
 from klamm.runtime.reply import Reply
 from klamm.server.network.responses import encode_response
 from klamm.server.security.sasl.exchange import AuthenticationError
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message

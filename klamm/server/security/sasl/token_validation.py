@@ -6,11 +6,12 @@ import json
 import logging
 from base64 import urlsafe_b64decode
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.runtime.reply import Reply
 from klamm.server.security.sasl.key_set import Keys, key_for, verify
 from klamm.server.security.sasl.oauthbearer import InvalidTokenError, Token
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock

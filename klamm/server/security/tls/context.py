@@ -8,13 +8,14 @@ import ssl
 import tempfile
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.server.config.definitions import BROKER, definitions
 from klamm.server.config.listener_settings import CLIENT_AUTH, STORE_KEYS
 from klamm.server.config.values import ConfigError
 from klamm.server.security.tls.algorithms import JavaContext
 from klamm.server.security.tls.stores import Identity, StoreSettings, read_identity, read_trusted
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock

@@ -5,7 +5,9 @@ from __future__ import annotations
 import hashlib
 import hmac
 import struct
-from typing import Final, NamedTuple
+from typing import Final
+
+from klamm.tuples import NamedTuple
 
 _MAGICS: Final = (b"\xfe\xed\xfe\xed", b"\xce\xce\xce\xce")
 _PRIVATE_KEY, _TRUSTED, _SECRET_KEY = 1, 2, 3

@@ -5,10 +5,11 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from klamm.server.config.values import ConfigError
 from klamm.server.security.java_regex import JavaPattern
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from cryptography import x509

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.server.config.definitions import BROKER, definitions
 from klamm.server.config.values import ConfigError, parse
@@ -13,6 +13,7 @@ from klamm.server.security.tls.encryption import decrypt
 from klamm.server.security.tls.jks import is_jks, read_jks
 from klamm.server.security.tls.pem import certificates_in, is_pem, open_key, private_key_in
 from klamm.system.text_files import decode_leniently
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from cryptography import x509
