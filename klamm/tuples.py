@@ -29,7 +29,8 @@ def _constructor(name: str, fields: tuple[str, ...], defaults: dict[str, Any]) -
 
 class _Tuple(tuple[Any, ...]):
     __slots__ = ()
-    _fields: tuple[str, ...]
+    if TYPE_CHECKING:  # or it would be among the annotations of every class
+        _fields: tuple[str, ...]
 
     @classmethod
     def _make(cls, values: Iterable[Any]) -> Self:
@@ -56,7 +57,7 @@ class _Declaration(type):
         if not bases:
             return super().__new__(mcls, name, bases, namespace)
         # Since Python 3.14 the key only exists with `from __future__ import annotations`.
-        fields = tuple(namespace["__annotations__"])
+        fields = tuple(namespace.get("__annotations__", ()))
         defaults = {field: namespace[field] for field in fields if field in namespace}
         if tuple(defaults) != fields[len(fields) - len(defaults) :]:
             raise TypeError(f"{name}: a field without a default follows one with a default")

@@ -71,3 +71,10 @@ def test_defaults_come_last() -> None:
         class Wrong(NamedTuple):
             first: int = 0
             second: int
+
+
+def test_a_class_without_fields() -> None:
+    class Started(NamedTuple):
+        pass
+
+    assert (Started(), repr(Started())) == ((), "Started()")
