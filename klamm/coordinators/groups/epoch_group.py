@@ -9,7 +9,7 @@ import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Protocol, Self, TypeAlias, TypeVar
 
 from klamm.coordinators.groups.group import DescribedGroup, Group, Groups
 from klamm.coordinators.runtime.changes import Changes
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from klamm.coordinators.groups.group_events import GroupEvents
     from klamm.coordinators.groups.group_topics import GroupTopics
     from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, Entry
+    from klamm.kproto.schema import Message
 
 log = logging.getLogger(__name__)
 
@@ -39,6 +40,22 @@ TimerKey: TypeAlias = tuple[str, str, str]
 """The kind of a deadline, the group and the member."""
 HiddenTopics: TypeAlias = Callable[[RequestContext, Collection[str]], Collection[str]]
 """The topics among those given that a client may not see."""
+
+
+class EpochCommands(Protocol):
+    """What a shard needs of the commands for one type of group."""
+
+    group_class: type[EpochGroup[Any]]
+    group_key: type[Message]
+    """The tombstone with this key removes a group."""
+
+    def start_sessions(self, changes: Changes, group: Any) -> None:
+        """Give the members of a loaded group one session timeout to send a heartbeat."""
+        ...
+
+    def expel(self, group_id: str, member_id: str, reason: str) -> Decision[None, Entry]:
+        """End the session of a member now, if it is one."""
+        ...
 
 
 class EpochGroup(Group, Generic[M]):

@@ -7,16 +7,12 @@ their API, also while a response waits for the commit.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from functools import partial
-from typing import Final, TypeVar
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Final, TypeVar
 
+from klamm.coordinators.groups import GROUP_METADATA_TOPIC as GROUP_METADATA_TOPIC
 from klamm.coordinators.groups.classic.classic_group import join_error
 from klamm.coordinators.groups.classic.member_requests import sync_error
-from klamm.coordinators.groups.consumer.consumer_description import ConsumerDescription, DescribedConsumerGroup
-from klamm.coordinators.groups.consumer.consumer_heartbeat import heartbeat_error
-from klamm.coordinators.groups.consumer.heartbeat_checks import check_request
-from klamm.coordinators.groups.consumer.pattern_refresh import pattern_error
-from klamm.coordinators.groups.epoch_group import HiddenTopics
 from klamm.coordinators.groups.group import DescribedGroup
 from klamm.coordinators.groups.group_events import GroupEvents
 from klamm.coordinators.groups.group_listing import (
@@ -27,35 +23,29 @@ from klamm.coordinators.groups.group_listing import (
     listed,
 )
 from klamm.coordinators.groups.group_records import GROUP_RECORD_TYPES
-from klamm.coordinators.groups.group_settings import GroupSettings, GroupValues, TimesByGroup, default_values
+from klamm.coordinators.groups.group_settings import (
+    GroupSettings,
+    GroupTimes,
+    GroupValues,
+    TimesByGroup,
+    default_values,
+)
 from klamm.coordinators.groups.group_shard import GroupShard
-from klamm.coordinators.groups.heartbeats import Heartbeats
 from klamm.coordinators.groups.misplaced_groups import MisplacedGroups
 from klamm.coordinators.groups.offsets.group_offsets import GroupOffsets, OffsetReader
 from klamm.coordinators.groups.offsets.prepared_commit import PreparedCommit, commit_error, prepare
-from klamm.coordinators.groups.share.share_description import DescribedShareGroup, ShareDescription
-from klamm.coordinators.groups.share.share_groups import ShareGroups, ShareStates
-from klamm.coordinators.groups.streams.streams_checks import check_request as check_streams_request
-from klamm.coordinators.groups.streams.streams_description import DescribedStreamsGroup, StreamsDescription
-from klamm.coordinators.groups.streams.streams_response import StreamsResult
-from klamm.coordinators.groups.streams.streams_response import heartbeat_error as streams_error
 from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition
 from klamm.coordinators.runtime.coordinator_record import EndTransaction, Entry, Producer
 from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
 from klamm.coordinators.runtime.shard import ShardSettings
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.messages.consumer_group_heartbeat import (
-    ConsumerGroupHeartbeatRequest,
-    ConsumerGroupHeartbeatResponse,
-)
 from klamm.kproto.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from klamm.kproto.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse
 from klamm.kproto.messages.list_groups import ListGroupsResponse
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from klamm.kproto.messages.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
-from klamm.kproto.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
 from klamm.kproto.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 from klamm.kproto.request import RequestContext
 from klamm.log.machine import Decision
@@ -64,11 +54,20 @@ from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.entropy import Entropy
 from klamm.runtime.reply import Reply, gather, mapped
 from klamm.runtime.runtime import Runtime
-from klamm.runtime.steps import Scope, Work, do_at_once, in_parts, waited
+from klamm.runtime.steps import Scope, Work, do_at_once, in_parts
+
+if TYPE_CHECKING:
+    from klamm.coordinators.groups.consumer.consumer_description import DescribedConsumerGroup
+    from klamm.coordinators.groups.consumer.consumer_groups import ConsumerGroups
+    from klamm.coordinators.groups.epoch_group import HiddenTopics
+    from klamm.coordinators.groups.heartbeats import Heartbeats
+    from klamm.coordinators.groups.share.share_description import DescribedShareGroup
+    from klamm.coordinators.groups.share.share_groups import ShareGroups, ShareStates
+    from klamm.coordinators.groups.streams.streams_description import DescribedStreamsGroup
+    from klamm.coordinators.groups.streams.streams_groups import StreamsGroups
 
 R = TypeVar("R")
 
-GROUP_METADATA_TOPIC = "__consumer_offsets"
 GROUPS_PER_STEP: Final = 50
 
 
@@ -94,7 +93,8 @@ class GroupCoordinator:
         """`partition_count`: see `CoordinatorRuntime`. `image` returns the current metadata."""
         self._settings, self._kafka_clock, self._image = settings, runtime.kafka_clock, image
         self._steps = Scope(runtime.steps)
-        times = TimesByGroup(group_values)
+        self._clock, self._share_states = runtime.clock, share_states
+        self._times = times = TimesByGroup(group_values)
         misplaced = MisplacedGroups(lambda: self.runtime)
         self.dissolved: set[str] = set()
         self.events = events = GroupEvents(runtime.kafka_clock)
@@ -123,10 +123,37 @@ class GroupCoordinator:
             partition_count,
             image,
         )
-        self._heartbeats = Heartbeats(
-            self.runtime, lambda group_id, protocol: times.of(image(), group_id, protocol), runtime.clock, self._steps
-        )
-        self.shares = ShareGroups(self.runtime, self._heartbeats, share_states)
+
+    # The newer types of groups are imported when first used.
+
+    @cached_property
+    def consumers(self) -> ConsumerGroups:
+        from klamm.coordinators.groups.consumer.consumer_groups import ConsumerGroups
+
+        return ConsumerGroups(self._settings.consumer, self._heartbeats, self._steps)
+
+    @cached_property
+    def shares(self) -> ShareGroups:
+        from klamm.coordinators.groups.share.share_groups import ShareGroups
+
+        return ShareGroups(self.runtime, self._heartbeats, self._share_states)
+
+    @cached_property
+    def streams(self) -> StreamsGroups:
+        from klamm.coordinators.groups.streams.streams_groups import StreamsGroups
+
+        return StreamsGroups(self._heartbeats)
+
+    @cached_property
+    def _heartbeats(self) -> Heartbeats:
+        from klamm.coordinators.groups.heartbeats import Heartbeats
+
+        def times(group_id: str, protocol: str) -> GroupTimes:
+            return self._times.of(self._image(), group_id, protocol)
+
+        return Heartbeats(self.runtime, times, self._clock, self._steps)
+
+    # Life cycle
 
     def on_leadership(self, index: int, partition: CoordinatorPartition) -> None:
         """This broker leads a partition. Until it is loaded its groups are COORDINATOR_LOAD_IN_PROGRESS."""
@@ -211,31 +238,6 @@ class GroupCoordinator:
         """Whether the broker's settings and the level of group.version allow the consumer protocol."""
         return self._settings.consumer.is_enabled and self._image().features.get(GROUP_VERSION, 0) >= 1
 
-    def consumer_heartbeat(
-        self, context: RequestContext, request: ConsumerGroupHeartbeatRequest
-    ) -> ConsumerGroupHeartbeatResponse | Reply[ConsumerGroupHeartbeatResponse]:
-        """ConsumerGroupHeartbeat."""
-        try:
-            check_request(context.api_version, request, self._settings.consumer)
-        except KafkaError as error:
-            return heartbeat_error(error.code, error.message)
-
-        def execute(error: KafkaError | None) -> ConsumerGroupHeartbeatResponse | Reply[ConsumerGroupHeartbeatResponse]:
-            return self._heartbeats.serve(
-                "consumer",
-                context,
-                request,
-                lambda shard: shard.consumers.heartbeat(context, request, error),
-                heartbeat_error,
-                lambda response: response,
-            )
-
-        def with_pattern(pattern: str) -> Work[ConsumerGroupHeartbeatResponse]:
-            return (yield from waited(execute((yield from pattern_error(pattern)))))
-
-        pattern = request.subscribed_topic_regex
-        return self._steps.begin(with_pattern(pattern)) if pattern else execute(None)
-
     @property
     def serves_share_groups(self) -> bool:
         """Whether the level of share.version allows them."""
@@ -245,18 +247,6 @@ class GroupCoordinator:
     def serves_streams_groups(self) -> bool:
         """Whether the broker's settings and the level of streams.version allow the streams protocol."""
         return self._settings.streams.is_enabled and self._image().features.get(STREAMS_VERSION, 0) >= 1
-
-    def streams_heartbeat(
-        self, context: RequestContext, request: StreamsGroupHeartbeatRequest, respond: Callable[[StreamsResult], R]
-    ) -> R | Reply[R]:
-        """StreamsGroupHeartbeat. `respond` creates the missing topics of a result, and returns the response."""
-        try:
-            check_streams_request(request)
-        except KafkaError as error:
-            return respond(streams_error(error.code, error.message))
-        return self._heartbeats.serve(
-            "streams", context, request, lambda shard: shard.streams.heartbeat(context, request), streams_error, respond
-        )
 
     # Offsets
 
@@ -338,24 +328,30 @@ class GroupCoordinator:
         self, context: RequestContext, group_ids: Sequence[str]
     ) -> list[DescribedConsumerGroup] | Reply[list[DescribedConsumerGroup]]:
         """ConsumerGroupDescribe."""
+        from klamm.coordinators.groups.consumer.consumer_description import ConsumerDescription
+
         return self._describe(
-            group_ids, lambda shard, ids: shard.consumer_description.describe(context, ids), ConsumerDescription.error
+            group_ids, lambda shard, ids: shard.consumers.description.describe(context, ids), ConsumerDescription.error
         )
 
     def describe_share_groups(
         self, context: RequestContext, group_ids: Sequence[str]
     ) -> list[DescribedShareGroup] | Reply[list[DescribedShareGroup]]:
         """ShareGroupDescribe."""
+        from klamm.coordinators.groups.share.share_description import ShareDescription
+
         return self._describe(
-            group_ids, lambda shard, ids: shard.share_description.describe(context, ids), ShareDescription.error
+            group_ids, lambda shard, ids: shard.shares.description.describe(context, ids), ShareDescription.error
         )
 
     def describe_streams_groups(
         self, context: RequestContext, group_ids: Sequence[str]
     ) -> list[DescribedStreamsGroup] | Reply[list[DescribedStreamsGroup]]:
         """StreamsGroupDescribe."""
+        from klamm.coordinators.groups.streams.streams_description import StreamsDescription
+
         return self._describe(
-            group_ids, lambda shard, ids: shard.streams_description.describe(context, ids), StreamsDescription.error
+            group_ids, lambda shard, ids: shard.streams.description.describe(context, ids), StreamsDescription.error
         )
 
     def _describe(
@@ -387,6 +383,16 @@ class GroupCoordinator:
                 if len(groups) == GROUPS_PER_STEP:
                     yield
         return ListGroupsResponse(error_code=errors.NONE, groups=results)
+
+    def delete_share_states(self, group_ids: Iterable[str]) -> Work[dict[str, int]]:
+        """See `ShareGroups.delete_states`."""
+
+        def is_share_group(group_id: str) -> bool:
+            group = self.runtime.read(group_id, lambda shard: shard.groups.get(group_id), lambda _: None)
+            return group is not None and group.type_name == "share"
+
+        share_ids = list(filter(is_share_group, group_ids))
+        return (yield from self.shares.delete_states(share_ids)) if share_ids else {}
 
     def delete_groups(self, group_ids: Iterable[str]) -> list[DeletedGroup] | Reply[list[DeletedGroup]]:
         """DeleteGroups. A repeated group has one result. The state of share groups must be deleted before."""

@@ -5,34 +5,68 @@ The versions are those that Kafka writes: OffsetCommitValue 4, or 1 if a commit 
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
+from importlib import import_module
 from typing import Final
 
-from klamm.coordinators.groups.share.share_records import SHARE_GROUP_RECORDS
-from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, RecordTypes, record_types
+from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, RecordTypes
 from klamm.kproto import group_records as g
-from klamm.kproto import streams_group_records as s
+from klamm.kproto.schema import Message
 
-GROUP_RECORD_TYPES: Final[RecordTypes] = record_types(
-    (
-        (g.LegacyOffsetCommitKey, g.LegacyOffsetCommitValue),
-        (g.OffsetCommitKey, g.OffsetCommitValue),
-        (g.GroupMetadataKey, g.GroupMetadataValue),
-        (g.ConsumerGroupMetadataKey, g.ConsumerGroupMetadataValue),
-        (g.ConsumerGroupPartitionMetadataKey, g.ConsumerGroupPartitionMetadataValue),
-        (g.ConsumerGroupMemberMetadataKey, g.ConsumerGroupMemberMetadataValue),
-        (g.ConsumerGroupTargetAssignmentMetadataKey, g.ConsumerGroupTargetAssignmentMetadataValue),
-        (g.ConsumerGroupTargetAssignmentMemberKey, g.ConsumerGroupTargetAssignmentMemberValue),
-        (g.ConsumerGroupCurrentMemberAssignmentKey, g.ConsumerGroupCurrentMemberAssignmentValue),
-        (g.ConsumerGroupRegularExpressionKey, g.ConsumerGroupRegularExpressionValue),
-        *SHARE_GROUP_RECORDS,
-        (s.StreamsGroupMetadataKey, s.StreamsGroupMetadataValue),
-        (s.StreamsGroupMemberMetadataKey, s.StreamsGroupMemberMetadataValue),
-        (s.StreamsGroupTargetAssignmentMetadataKey, s.StreamsGroupTargetAssignmentMetadataValue),
-        (s.StreamsGroupTargetAssignmentMemberKey, s.StreamsGroupTargetAssignmentMemberValue),
-        (s.StreamsGroupCurrentMemberAssignmentKey, s.StreamsGroupCurrentMemberAssignmentValue),
-        (s.StreamsGroupTopologyKey, s.StreamsGroupTopologyValue),
-    )
-)
+_NAMES: Final = {
+    0: "LegacyOffsetCommit",
+    1: "OffsetCommit",
+    2: "GroupMetadata",
+    3: "ConsumerGroupMetadata",
+    4: "ConsumerGroupPartitionMetadata",
+    5: "ConsumerGroupMemberMetadata",
+    6: "ConsumerGroupTargetAssignmentMetadata",
+    7: "ConsumerGroupTargetAssignmentMember",
+    8: "ConsumerGroupCurrentMemberAssignment",
+    10: "ShareGroupMemberMetadata",
+    11: "ShareGroupMetadata",
+    12: "ShareGroupTargetAssignmentMetadata",
+    13: "ShareGroupTargetAssignmentMember",
+    14: "ShareGroupCurrentMemberAssignment",
+    15: "ShareGroupStatePartitionMetadata",
+    16: "ConsumerGroupRegularExpression",
+    17: "StreamsGroupMetadata",
+    19: "StreamsGroupMemberMetadata",
+    20: "StreamsGroupTargetAssignmentMetadata",
+    21: "StreamsGroupTargetAssignmentMember",
+    22: "StreamsGroupCurrentMemberAssignment",
+    23: "StreamsGroupTopology",
+}
+"""Record type -> the name of its classes, without `Key` and `Value`."""
+_MODULES: Final = {"share": "share_group_records", "streams": "streams_group_records"}
+
+
+def group_type_of(record_type: int) -> str:
+    """The type of group that a record belongs to, for those of consumer, share and streams groups."""
+    return _NAMES[record_type].partition("Group")[0].lower()
+
+
+class _GroupRecordTypes(Mapping[int, tuple[type[Message], type[Message]]]):
+    """Imports the classes of a record type when a log has one."""
+
+    def __init__(self) -> None:
+        self._classes: dict[int, tuple[type[Message], type[Message]]] = {}
+
+    def __getitem__(self, record_type: int) -> tuple[type[Message], type[Message]]:
+        if record_type not in self._classes:
+            name = _NAMES[record_type]
+            module = import_module(f"klamm.kproto.{_MODULES.get(group_type_of(record_type), 'group_records')}")
+            self._classes[record_type] = getattr(module, f"{name}Key"), getattr(module, f"{name}Value")
+        return self._classes[record_type]
+
+    def __iter__(self) -> Iterator[int]:
+        return iter(_NAMES)
+
+    def __len__(self) -> int:
+        return len(_NAMES)
+
+
+GROUP_RECORD_TYPES: Final[RecordTypes] = _GroupRecordTypes()
 """The record types that are read; others are skipped."""
 
 _OFFSET_COMMIT_VERSION: Final = 4

@@ -1,54 +1,36 @@
 """The shard of the group coordinator: all groups and offsets of one `__consumer_offsets` partition.
 
-Commands are in `joins`, `members`, `offsets` and `listing`; this module applies the records.
+Commands are in `joins`, `members`, `offsets` and `listing`; this module applies the records. Those of the newer types
+of groups are in `consumers`, `shares` and `streams`, which are imported when first used.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import partial
+from functools import cached_property, partial
 from itertools import chain
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup, classic_group, join_error
 from klamm.coordinators.groups.classic.classic_join import ClassicJoin
 from klamm.coordinators.groups.classic.classic_rebalance import ClassicRebalance
 from klamm.coordinators.groups.classic.classic_records import empty_group_record
 from klamm.coordinators.groups.classic.member_requests import MemberRequests
-from klamm.coordinators.groups.consumer.classic_members import ClassicMembers
-from klamm.coordinators.groups.consumer.consumer_description import ConsumerDescription
-from klamm.coordinators.groups.consumer.consumer_group import ConsumerGroup
-from klamm.coordinators.groups.consumer.consumer_heartbeat import ConsumerHeartbeat, ShardParts
-from klamm.coordinators.groups.consumer.consumer_records import CONSUMER_GROUP_KEYS
-from klamm.coordinators.groups.consumer.downgrade import Downgrade
-from klamm.coordinators.groups.consumer.member_removal import MemberRemoval
-from klamm.coordinators.groups.consumer.pattern_refresh import PatternRefresh
-from klamm.coordinators.groups.consumer.upgrade import Upgrade
-from klamm.coordinators.groups.epoch_group import EpochGroup, HiddenTopics
 from klamm.coordinators.groups.group import Group, Groups
 from klamm.coordinators.groups.group_events import GroupEvents
 from klamm.coordinators.groups.group_listing import GroupListing
 from klamm.coordinators.groups.group_news import GroupNews
+from klamm.coordinators.groups.group_records import group_type_of
 from klamm.coordinators.groups.group_settings import GroupSettings, TimesByGroup, default_values
 from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.groups.offsets.offset_commands import OffsetCommands
 from klamm.coordinators.groups.offsets.offset_table import OffsetTable
 from klamm.coordinators.groups.offsets.prepared_commit import PreparedCommit
-from klamm.coordinators.groups.share.share_description import ShareDescription
-from klamm.coordinators.groups.share.share_group import ShareGroup
-from klamm.coordinators.groups.share.share_heartbeat import ShareHeartbeat
-from klamm.coordinators.groups.share.share_offsets import ShareOffsets
-from klamm.coordinators.groups.share.share_records import SHARE_GROUP_KEYS
-from klamm.coordinators.groups.streams.streams_description import StreamsDescription
-from klamm.coordinators.groups.streams.streams_group import StreamsGroup
-from klamm.coordinators.groups.streams.streams_heartbeat import StreamsHeartbeat
-from klamm.coordinators.groups.streams.streams_records import STREAMS_GROUP_KEYS
 from klamm.coordinators.runtime.changes import Changes
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, EndTransaction, Entry
 from klamm.coordinators.runtime.uncommitted import Uncommitted
 from klamm.kproto import errors
 from klamm.kproto import group_records as g
-from klamm.kproto import streams_group_records as s
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
@@ -57,17 +39,22 @@ from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommi
 from klamm.kproto.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import ZERO_UUID, Message
-from klamm.kproto.share_group_records import ShareGroupMetadataKey
 from klamm.log.machine import Decision
 from klamm.runtime.entropy import Entropy
 from klamm.runtime.runtime import Runtime
 from klamm.runtime.steps import in_parts
 
 if TYPE_CHECKING:
+    from klamm.coordinators.groups.consumer.consumer_commands import ConsumerCommands
+    from klamm.coordinators.groups.consumer.consumer_group import ConsumerGroup
+    from klamm.coordinators.groups.epoch_group import EpochCommands, EpochGroup, HiddenTopics
+    from klamm.coordinators.groups.share.share_commands import ShareCommands
+    from klamm.coordinators.groups.streams.streams_commands import StreamsCommands
     from klamm.coordinators.runtime.shard import Command
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
 
 GROUPS_PER_STEP: Final = 50
+_EPOCH_TYPES: Final = frozenset({"consumer", "share", "streams"})
 
 
 class GroupShard:
@@ -90,49 +77,52 @@ class GroupShard:
         clock = runtime.kafka_clock
         events = events or GroupEvents(clock)
         self.index, self._moves = index, moves
-        self._settings, self._clock = settings, clock
+        self.settings, self.runtime, self.entropy, self._clock = settings, runtime, entropy, clock
+        self.times, self.hidden_topics, self.events = times or TimesByGroup(default_values), hidden_topics, events
         self.uncommitted = Uncommitted(high_watermark)
         self.groups: Groups = {}
         self.dissolved = set() if dissolved is None else dissolved
         """Groups that a control has deleted while they had members. The shards of a broker have the same set."""
         self.news = GroupNews(runtime.steps)
         self.offset_table = OffsetTable()
-        self._rebalance = ClassicRebalance(self.groups, settings, clock, events)
-        self.joins = ClassicJoin(self.groups, self._rebalance, settings, entropy)
-        self.members = MemberRequests(self.groups, self._rebalance)
+        self.rebalances = ClassicRebalance(self.groups, settings, clock, events)
+        self.joins = ClassicJoin(self.groups, self.rebalances, settings, entropy)
+        self.members = MemberRequests(self.groups, self.rebalances)
         self.offsets = OffsetCommands(self.groups, self.offset_table, self.uncommitted, settings, clock)
         self.listing = GroupListing(self.groups, self.uncommitted, self.offsets)
         self.topics = GroupTopics()
-        consumer = settings.consumer
-        downgrade = Downgrade(self.groups, self._rebalance, self.topics, settings, clock)
-        removal = self._removal = MemberRemoval(self.groups, self.topics, downgrade, events)
-        parts = ShardParts(
-            self.groups,
-            self.topics,
-            consumer,
-            times or TimesByGroup(default_values),
-            removal,
-            PatternRefresh(self.groups, self.topics, consumer, runtime, hidden_topics),
-            clock,
-            entropy,
-        )
-        self.consumers = ConsumerHeartbeat(parts, Upgrade(self.topics, consumer, removal).replace)
-        self._classic_members = ClassicMembers(parts, downgrade)
-        self.streams = StreamsHeartbeat(self.groups, self.topics, settings.streams, parts.times, clock, events)
-        self.streams_description = StreamsDescription(self.groups, self.topics, hidden_topics)
-        self.consumer_description = ConsumerDescription(self.groups, self.topics, consumer.assignors[0], hidden_topics)
-        group_times = times or TimesByGroup(default_values)
-        self.shares = ShareHeartbeat(self.groups, self.topics, settings.share, group_times, clock, events)
-        self.share_offsets = ShareOffsets(self.groups, self.topics)
-        self.share_description = ShareDescription(self.groups, self.topics, hidden_topics)
         self._appliers: dict[type[Message], Callable[[Any, Any, int], None]] = {
             g.LegacyOffsetCommitKey: self._apply_legacy_offset,
             g.OffsetCommitKey: self._apply_offset,
             g.GroupMetadataKey: self._apply_group,
-            **dict.fromkeys(CONSUMER_GROUP_KEYS, partial(self._apply_to, ConsumerGroup, g.ConsumerGroupMetadataKey)),
-            **dict.fromkeys(SHARE_GROUP_KEYS, partial(self._apply_to, ShareGroup, ShareGroupMetadataKey)),
-            **dict.fromkeys(STREAMS_GROUP_KEYS, partial(self._apply_to, StreamsGroup, s.StreamsGroupMetadataKey)),
         }
+
+    # The newer types of groups
+
+    @cached_property
+    def consumers(self) -> ConsumerCommands:
+        from klamm.coordinators.groups.consumer.consumer_commands import ConsumerCommands
+
+        return ConsumerCommands(self)
+
+    @cached_property
+    def shares(self) -> ShareCommands:
+        from klamm.coordinators.groups.share.share_commands import ShareCommands
+
+        return ShareCommands(self)
+
+    @cached_property
+    def streams(self) -> StreamsCommands:
+        from klamm.coordinators.groups.streams.streams_commands import StreamsCommands
+
+        return StreamsCommands(self)
+
+    def _commands(self, type_name: str) -> EpochCommands:
+        return self.consumers if type_name == "consumer" else self.shares if type_name == "share" else self.streams
+
+    def _epoch_group(self, group_id: str) -> EpochGroup[Any] | None:
+        group = self.groups.get(group_id)
+        return cast("EpochGroup[Any]", group) if group is not None and group.type_name in _EPOCH_TYPES else None
 
     # Records
 
@@ -144,7 +134,13 @@ class GroupShard:
             self.offset_table.end_transaction(record.producer.id, record.is_commit, self.uncommitted)
         else:
             producer_id = -1 if record.producer is None else record.producer.id
-            self._appliers[type(record.key)](record.key, record.value, producer_id)
+            key = record.key
+            (self._appliers.get(type(key)) or self._new_applier(type(key)))(key, record.value, producer_id)
+
+    def _new_applier(self, key_class: type[Message]) -> Callable[[Any, Any, int], None]:
+        commands = self._commands(group_type_of(key_class.__schema__.key))
+        applier = self._appliers[key_class] = partial(self._apply_to, commands.group_class, commands.group_key)
+        return applier
 
     def _apply_offset(self, key: g.OffsetCommitKey, value: g.OffsetCommitValue | None, producer_id: int) -> None:
         if value is not None and key.group not in self.groups:
@@ -179,7 +175,7 @@ class GroupShard:
                 self.uncommitted.remember(key.group, None, group)
 
     def _create(self, group_id: str) -> ClassicGroup:
-        group = ClassicGroup(group_id, self._clock.time_ms(), self._rebalance)
+        group = ClassicGroup(group_id, self._clock.time_ms(), self.rebalances)
         self._add(group)
         return group
 
@@ -209,7 +205,7 @@ class GroupShard:
 
     def changed(self, group_id: str) -> None:
         """There may be news for the members of a consumer, share or streams group."""
-        if isinstance(group := self.groups.get(group_id), EpochGroup):
+        if (group := self._epoch_group(group_id)) is not None:
             group.changes += 1
         self.news.wake(group_id)
 
@@ -225,21 +221,16 @@ class GroupShard:
         """Give loaded members one session timeout to send a heartbeat."""
         changes = Changes()
         for group_id in group_ids:
-            known = self.groups.get(group_id)
-            if isinstance(known, ConsumerGroup):
-                self.consumers.start_sessions(changes, known)
-            elif isinstance(known, ShareGroup):
-                self.shares.start_sessions(changes, known)
-            elif isinstance(known, StreamsGroup):
-                self.streams.start_sessions(changes, known)
+            if (newer := self._epoch_group(group_id)) is not None:
+                self._commands(newer.type_name).start_sessions(changes, newer)
             group = classic_group(self.groups, group_id)
             if group is None:
                 continue
             for member in list(group.members.values()):
-                self._rebalance.keep_alive(changes, group, member)
-            if len(group.members) > self._settings.max_size:
-                reason = f"loaded with {len(group.members)} members, group.max.size is {self._settings.max_size}"
-                self._rebalance.prepare(changes, group, reason)
+                self.rebalances.keep_alive(changes, group, member)
+            if len(group.members) > self.settings.max_size:
+                reason = f"loaded with {len(group.members)} members, group.max.size is {self.settings.max_size}"
+                self.rebalances.prepare(changes, group, reason)
         return changes.decide(None)
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> Iterable[CoordinatorRecord | None]:
@@ -254,7 +245,11 @@ class GroupShard:
         for topic in delta.topics.deleted_topics.values():
             ids.setdefault(topic.name, {ZERO_UUID}).add(topic.topic_id)  # offsets from old logs have no id
         deleted_ids = frozenset(delta.topics.deleted_topics)
-        return chain(self.offsets.of_deleted_topics(ids), self.share_offsets.of_deleted_topics(deleted_ids))
+        return chain(self.offsets.of_deleted_topics(ids), self._forget_share_partitions(deleted_ids))
+
+    def _forget_share_partitions(self, topic_ids: frozenset[bytes]) -> Iterator[CoordinatorRecord | None]:
+        if "shares" in vars(self):
+            yield from self.shares.offsets.of_deleted_topics(topic_ids)
 
     def clean_up(self) -> Iterable[CoordinatorRecord | None]:
         """Delete what has outlived offsets.retention.minutes."""
@@ -281,21 +276,17 @@ class GroupShard:
         """End the session of a member now, if it is one."""
         group = self.groups.get(group_id)
         if isinstance(group, ClassicGroup):
-            return self._rebalance.expel(group, member_id, reason)
-        if isinstance(group, ShareGroup):
-            return self.shares.sessions.expel(group_id, member_id, reason)
-        if isinstance(group, StreamsGroup):
-            return self.streams.sessions.expel(group_id, member_id, reason)
-        return self._removal.expel(group_id, member_id, reason)
+            return self.rebalances.expel(group, member_id, reason)
+        return Decision(None) if group is None else self._commands(group.type_name).expel(group_id, member_id, reason)
 
     def rebalance(self, group_id: str, reason: str) -> Decision[None, Entry]:
         """Begin a rebalance of a group with members, unless a classic one is running."""
         changes, group = Changes(), self.groups[group_id]
         if isinstance(group, ClassicGroup):
-            self._rebalance.prepare_or_complete(changes, group, reason)
-        elif isinstance(group, EpochGroup):
-            self._rebalance.events.add(group_id, "rebalance", reason, epoch=group.epoch + 1)
-            changes.records.append(group.next_epoch())
+            self.rebalances.prepare_or_complete(changes, group, reason)
+        elif (newer := self._epoch_group(group_id)) is not None:
+            self.events.add(group_id, "rebalance", reason, epoch=newer.epoch + 1)
+            changes.records.append(newer.next_epoch())
         return changes.decide(None)
 
     def check_dissolved(self, group_id: str, epoch: int) -> GroupShard:
@@ -308,28 +299,29 @@ class GroupShard:
 
     def join(self, context: RequestContext, request: JoinGroupRequest) -> Decision[JoinGroupResponse, Entry]:
         group = self.groups.get(request.group_id)
-        if isinstance(group, ConsumerGroup) and group.members:
-            return self._classic_members.join(context, group, request)
-        if isinstance(group, ShareGroup | StreamsGroup):
-            return Decision(join_error(errors.INCONSISTENT_GROUP_PROTOCOL, ""))
+        if group is not None and group.type_name in _EPOCH_TYPES:
+            if group.type_name != "consumer":
+                return Decision(join_error(errors.INCONSISTENT_GROUP_PROTOCOL, ""))
+            if group.members:
+                return self.consumers.classic_members.join(context, cast("ConsumerGroup", group), request)
         return self.joins.join(context, request)
 
     def sync(self, request: SyncGroupRequest) -> Decision[SyncGroupResponse, Entry]:
         group = self.groups.get(request.group_id)
-        if isinstance(group, ConsumerGroup):
-            return self._classic_members.sync(group, request)
+        if group is not None and group.type_name == "consumer":
+            return self.consumers.classic_members.sync(cast("ConsumerGroup", group), request)
         return self.members.sync(request)
 
     def heartbeat(self, request: HeartbeatRequest) -> Decision[HeartbeatResponse, Entry]:
         group = self.groups.get(request.group_id)
-        if isinstance(group, ConsumerGroup):
-            return self._classic_members.heartbeat(group, request)
+        if group is not None and group.type_name == "consumer":
+            return self.consumers.classic_members.heartbeat(cast("ConsumerGroup", group), request)
         return self.members.heartbeat(request)
 
     def leave(self, request: LeaveGroupRequest) -> Decision[LeaveGroupResponse, Entry]:
         group = self.groups.get(request.group_id)
-        if isinstance(group, ConsumerGroup):
-            return self._classic_members.leave(group, request)
+        if group is not None and group.type_name == "consumer":
+            return self.consumers.classic_members.leave(cast("ConsumerGroup", group), request)
         return self.members.leave(request)
 
     def create_group(self, group_id: str) -> Decision[None, Entry]:
@@ -338,6 +330,6 @@ class GroupShard:
         new = empty_group_record(group_id, self._clock.time_ms())
         if group is None:
             return Decision(None, [new])
-        if isinstance(group, ConsumerGroup | StreamsGroup) and group.is_empty:
+        if group.type_name in ("consumer", "streams") and group.is_empty:
             return Decision(None, [*group.tombstones(), new])
         return Decision(None)

@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
-from klamm.coordinators.groups.consumer.topic_pattern import compile_pattern
 from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
 from klamm.coordinators.runtime.shard import ShardSettings
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
@@ -206,6 +205,8 @@ class TransactionCoordinator:
 
     def list_transactions(self, request: ListTransactionsRequest) -> Work[ListTransactionsResponse]:
         """ListTransactions, for all partitions that this broker leads. Raises KafkaError for an invalid pattern."""
+        from klamm.coordinators.groups.consumer.topic_pattern import compile_pattern  # large, and seldom needed
+
         if self.runtime.is_closed:
             return _not_listed(errors.COORDINATOR_NOT_AVAILABLE)
         if self.runtime.is_loading:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from klamm.coordinators.groups.group_coordinator import GROUP_METADATA_TOPIC
+from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.transactions.transaction import ProducerEpoch
 from klamm.coordinators.transactions.transaction_coordinator import Codes
 from klamm.kproto import errors

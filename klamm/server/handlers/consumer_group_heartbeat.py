@@ -18,4 +18,4 @@ def handle(
 ) -> ConsumerGroupHeartbeatResponse | Reply[ConsumerGroupHeartbeatResponse]:
     if not broker.groups.serves_consumer_groups:
         return heartbeat_error(errors.UNSUPPORTED_VERSION)
-    return broker.groups.consumer_heartbeat(context, request)
+    return broker.groups.consumers.heartbeat(context, request)

@@ -10,7 +10,7 @@ from klamm.server.broker import Broker
 
 
 def handle(broker: Broker, context: RequestContext, request: DeleteGroupsRequest) -> Work[DeleteGroupsResponse]:
-    failed = yield from broker.groups.shares.delete_states(request.groups_names)
+    failed = yield from broker.groups.delete_share_states(request.groups_names)
     results = yield from waited(
         broker.groups.delete_groups(group_id for group_id in request.groups_names if group_id not in failed)
     )

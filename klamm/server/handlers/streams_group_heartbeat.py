@@ -30,7 +30,7 @@ def handle(
         _check_topics(broker, context, request)
     except KafkaError as error:
         return heartbeat_error(error.code, error.message).response
-    return broker.groups.streams_heartbeat(context, request, partial(_create_missing, broker, context))
+    return broker.groups.streams.heartbeat(context, request, partial(_create_missing, broker, context))
 
 
 def _check_topics(broker: Broker, context: RequestContext, request: StreamsGroupHeartbeatRequest) -> None:

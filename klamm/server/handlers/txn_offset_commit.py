@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from klamm.coordinators.groups.group_coordinator import GROUP_METADATA_TOPIC
+from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.groups.offsets.prepared_commit import commit_error
 from klamm.coordinators.runtime.coordinator_log import coordinator_error
 from klamm.coordinators.runtime.coordinator_record import Producer

@@ -11,7 +11,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from klamm.coordinators.groups.group_coordinator import GROUP_METADATA_TOPIC
+from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.runtime.coordinator_record import EndTransaction, Producer
 from klamm.kproto import errors
 from klamm.kproto.control_records import end_of_transaction

@@ -105,7 +105,7 @@ class Consumer:
             group_id=self.group, member_id=self.id, member_epoch=epoch, instance_id=self.instance, **fields
         )
         context = self.lab.context(68, self.version)
-        answer = self.lab.coordinator.consumer_heartbeat(context, request)
+        answer = self.lab.coordinator.consumers.heartbeat(context, request)
         if isinstance(answer, Reply) and not answer.is_resolved:
             self.lab.advance(0)  # a long pattern is checked in steps
         self.answer = result(answer)

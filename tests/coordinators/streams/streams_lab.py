@@ -105,7 +105,7 @@ class Thread:
             endpoint_information_epoch=-1,
             **fields,
         )
-        found = result(self.lab.coordinator.streams_heartbeat(self.lab.context(88, 1), request, lambda each: each))
+        found = result(self.lab.coordinator.streams.heartbeat(self.lab.context(88, 1), request, lambda each: each))
         self.answer, self.missing = found.response, list(found.missing)
         code: int = self.answer.error_code
         if not code:

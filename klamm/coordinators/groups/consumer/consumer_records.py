@@ -4,24 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from sys import intern
-from typing import Final
 
 from klamm.coordinators.groups.assignors.group_spec import Assignment
 from klamm.coordinators.groups.consumer.consumer_member import ClassicProtocol, ConsumerMember, MemberState, Owned
 from klamm.coordinators.groups.shared_values import shared_set
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import group_records as g
-from klamm.kproto.schema import Message
 
-CONSUMER_GROUP_KEYS: Final[tuple[type[Message], ...]] = (
-    g.ConsumerGroupMetadataKey,
-    g.ConsumerGroupPartitionMetadataKey,
-    g.ConsumerGroupMemberMetadataKey,
-    g.ConsumerGroupTargetAssignmentMetadataKey,
-    g.ConsumerGroupTargetAssignmentMemberKey,
-    g.ConsumerGroupCurrentMemberAssignmentKey,
-    g.ConsumerGroupRegularExpressionKey,
-)
 _MemberValue = g.ConsumerGroupMemberMetadataValue
 _TargetTopic = g.ConsumerGroupTargetAssignmentMemberValue.TopicPartition
 

@@ -89,7 +89,12 @@ class ShareGroups:
             return beat.response
 
         return self._heartbeats.serve(
-            "share", context, request, lambda shard: shard.shares.heartbeat(context, request), heartbeat_error, respond
+            "share",
+            context,
+            request,
+            lambda shard: shard.shares.members.heartbeat(context, request),
+            heartbeat_error,
+            respond,
         )
 
     def _starts(self, group_id: str, offsets: Offsets) -> Offsets:
@@ -140,11 +145,11 @@ class ShareGroups:
                     if ended is done:
                         self._new.discard(key)
             if done:
-                self._record(group_id, lambda shard: shard.share_offsets.initialized(group_id, done))
+                self._record(group_id, lambda shard: shard.shares.offsets.initialized(group_id, done))
             if refused:
                 message = next(iter(failures.values())).error_message
                 log.warning("cannot initialize partitions of share group %s: %s", group_id, message)
-                self._record(group_id, lambda shard: shard.share_offsets.refused(group_id, refused))
+                self._record(group_id, lambda shard: shard.shares.offsets.refused(group_id, refused))
             return failures
 
         return self._states().send(request, is_needed).map(settle)
@@ -160,13 +165,13 @@ class ShareGroups:
 
     def initialized(self, group_id: str) -> ByTopic:
         """The partitions with a start offset. Raises KafkaError if this broker does not coordinate the group."""
-        return self._runtime.shard(group_id).share_offsets.partitions(group_id)
+        return self._runtime.shard(group_id).shares.offsets.partitions(group_id)
 
     def alter_offsets(self, request: AlterShareGroupOffsetsRequest) -> Work[AlterShareGroupOffsetsResponse]:
         """AlterShareGroupOffsets, for a group without members."""
         group_id = request.group_id
         response, offsets, state_epoch = yield from waited(
-            self._runtime.execute(group_id, lambda shard: shard.share_offsets.alter(request), alter_error)
+            self._runtime.execute(group_id, lambda shard: shard.shares.offsets.alter(request), alter_error)
         )
         if offsets:
             failures = yield self._initialize(group_id, offsets, state_epoch)
@@ -181,7 +186,7 @@ class ShareGroups:
         """DeleteShareGroupOffsets, for a group without members."""
         group_id = request.group_id
         response, partitions, names = yield from waited(
-            self._runtime.execute(group_id, lambda shard: shard.share_offsets.begin_deleting(request), delete_error)
+            self._runtime.execute(group_id, lambda shard: shard.shares.offsets.begin_deleting(request), delete_error)
         )
         if partitions:
             codes = yield self._delete_state(group_id, partitions)
@@ -189,7 +194,7 @@ class ShareGroups:
             if done:
                 yield from waited(
                     self._runtime.execute(
-                        group_id, lambda shard: shard.share_offsets.end_deleting(group_id, done), lambda _: None
+                        group_id, lambda shard: shard.shares.offsets.end_deleting(group_id, done), lambda _: None
                     )
                 )
             response.responses[:0] = [
@@ -217,7 +222,7 @@ class ShareGroups:
             return errors.NONE
         partitions: ByTopic = yield from waited(
             self._runtime.execute(
-                group_id, lambda shard: shard.share_offsets.begin_deleting_all(group_id), lambda _: NO_PARTITIONS
+                group_id, lambda shard: shard.shares.offsets.begin_deleting_all(group_id), lambda _: NO_PARTITIONS
             )
         )
         if not partitions:

@@ -12,19 +12,7 @@ from klamm.coordinators.groups.share.share_partitions import ByTopic, ShareParti
 from klamm.coordinators.groups.shared_values import shared_set
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import share_group_records as s
-from klamm.kproto.schema import Message
 from klamm.metadata.image.topics import TopicsImage
-
-SHARE_GROUP_RECORDS: Final[tuple[tuple[type[Message], type[Message]], ...]] = (
-    (s.ShareGroupMemberMetadataKey, s.ShareGroupMemberMetadataValue),
-    (s.ShareGroupMetadataKey, s.ShareGroupMetadataValue),
-    (s.ShareGroupTargetAssignmentMetadataKey, s.ShareGroupTargetAssignmentMetadataValue),
-    (s.ShareGroupTargetAssignmentMemberKey, s.ShareGroupTargetAssignmentMemberValue),
-    (s.ShareGroupCurrentMemberAssignmentKey, s.ShareGroupCurrentMemberAssignmentValue),
-    (s.ShareGroupStatePartitionMetadataKey, s.ShareGroupStatePartitionMetadataValue),
-)
-"""Classes of keys and values."""
-SHARE_GROUP_KEYS: Final = tuple(key for key, _ in SHARE_GROUP_RECORDS)
 
 _STABLE: Final = 0
 _UNKNOWN_TOPIC: Final = "<UNKNOWN>"

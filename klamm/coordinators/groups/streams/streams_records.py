@@ -4,24 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from sys import intern
-from typing import Final
 
 from klamm.coordinators.groups.shared_values import shared_set
 from klamm.coordinators.groups.streams.streams_member import MemberState, StreamsMember
 from klamm.coordinators.groups.streams.tasks import Task, TaskRow, Tasks, TaskSet, by_subtopology, task_set
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import streams_group_records as s
-from klamm.kproto.schema import Message
 from klamm.tuples import NamedTuple
 
-STREAMS_GROUP_KEYS: Final[tuple[type[Message], ...]] = (
-    s.StreamsGroupMetadataKey,
-    s.StreamsGroupMemberMetadataKey,
-    s.StreamsGroupTargetAssignmentMetadataKey,
-    s.StreamsGroupTargetAssignmentMemberKey,
-    s.StreamsGroupCurrentMemberAssignmentKey,
-    s.StreamsGroupTopologyKey,
-)
 _CurrentTasks = s.StreamsGroupCurrentMemberAssignmentValue.TaskIds
 
 
