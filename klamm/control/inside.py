@@ -71,7 +71,7 @@ class Inside:
 
 def coordinators(broker: Broker) -> list[CoordinatorRuntime[Any]]:
     """Those that the broker has started."""
-    runtimes: list[CoordinatorRuntime[Any]] = [broker.groups.runtime]
+    runtimes: list[CoordinatorRuntime[Any]] = [broker.groups.runtime] if broker.has_groups else []
     if broker.has_transactions:
         runtimes.append(broker.transactions.runtime)
     if broker.has_share_coordinator:

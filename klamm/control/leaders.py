@@ -9,7 +9,7 @@ from klamm.client.routing import NoSuchPartition, send_to_controller
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.inside import Inside, check_loaded
 from klamm.control.order import Order
-from klamm.coordinators.groups.group_coordinator import GROUP_METADATA_TOPIC
+from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.kproto import errors
 from klamm.kproto.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest

@@ -23,7 +23,7 @@ from klamm.control.presence import OF_MEMBERS, SILENCE_MS, MemberKey, Presence
 from klamm.control.replicas import PartitionKey, await_replication
 from klamm.control.returning import keep_counts, read_topics
 from klamm.control.topics import Deleted
-from klamm.coordinators.groups.group_coordinator import GROUP_METADATA_TOPIC
+from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError

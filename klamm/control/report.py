@@ -173,7 +173,7 @@ def _seen(inside: Inside, since_ms: int) -> Work[dict[str, list[Row]]]:
             "group": event.group_id,
             "text": ", ".join(filter(None, (f"group {event.group_id}: {event.kind}", event.member_id, event.text))),
         }
-        for event in inside.broker.groups.events.after(0)
+        for event in (inside.broker.groups.events.after(0) if inside.broker.has_groups else ())
     ]
     warnings = [row for row in list(_WARNINGS.rows) if row["thread"] not in others and row["time"] >= failures.began_ms]
     seen = {"errors": failures.rows, "events": events, "warnings": warnings}

@@ -7,7 +7,6 @@ import logging
 from contextlib import AsyncExitStack
 from functools import partial
 from typing import TYPE_CHECKING, Final
-from urllib.parse import urlsplit
 
 from klamm.control.errors import ControlError
 from klamm.control.order import Controlled
@@ -86,6 +85,8 @@ async def open_port(
 
 def _keep_ports(node: NodeRunner) -> None:
     """A node that a control starts again has the ports that the system chose at its first start."""
+    from urllib.parse import urlsplit
+
     plan, ports = node.plan, {name: urlsplit(url).port or 0 for name, url in node.serving.urls.items()}
     ports[SHARED] = next((port for name, port in ports.items() if plan.services.get(name, True) is True), 0)
     plan = plan._replace(services={name: port or ports[name] for name, port in plan.services.items()})

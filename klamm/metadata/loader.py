@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 
 from klamm.kproto.errors import ProtocolError
 from klamm.metadata import features
-from klamm.metadata.image.difference import difference
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.metadata.log_replay import LogReplay, log_batches
+from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from klamm.log.partition.partition_log import PartitionLog
@@ -70,6 +70,9 @@ class MetadataLoader:
 
     def load_snapshot(self, snapshot_id: OffsetAndEpoch, snapshot: Snapshot) -> None:
         """Load a snapshot that has replaced the log. Raises ProtocolError."""
+        with importing():
+            from klamm.metadata.image.difference import difference
+
         replay = LogReplay()
         replay.load_snapshot(snapshot_id, snapshot)
         delta = difference(self.image, replay.build())

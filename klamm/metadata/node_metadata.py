@@ -30,7 +30,6 @@ from klamm.metadata.node_start import (
     read_bootstrap_records,
     read_log,
 )
-from klamm.metadata.quorum_description import describe_quorum
 from klamm.metadata.raft.events import Became, Started
 from klamm.metadata.raft.history import QuorumHistory
 from klamm.metadata.raft.leader import Leader
@@ -39,6 +38,7 @@ from klamm.metadata.raft.voters import VoterEndpoint, VoterSet
 from klamm.metadata.snapshots import Snapshots
 from klamm.metadata.storage_format import Storage, StorageError
 from klamm.runtime.reply import Reply
+from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from klamm.client.channel import Channels
@@ -346,7 +346,7 @@ class MetadataNode:
     def controller_endpoint(self) -> VoterEndpoint | None:
         """The endpoint of the quorum's leader, on the controller listener that this node uses."""
         raft = self.log.raft
-        return raft.hint(raft.settings.listener_name).endpoint
+        return raft.leader_endpoint(raft.settings.listener_name)
 
     @property
     def kraft_version(self) -> int:
@@ -382,5 +382,8 @@ class MetadataNode:
 
     def describe_quorum(self, request: DescribeQuorumRequest) -> DescribeQuorumResponse:
         """The state of the metadata quorum (KIP-595)."""
+        with importing():
+            from klamm.metadata.quorum_description import describe_quorum
+
         raft = self.log.raft
         return describe_quorum(request, raft, self._clock.monotonic_ms(), self._clock.time_ms())

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 from klamm.kproto import records
 from klamm.kproto.control_records import SnapshotHeaderRecord
 from klamm.log.disk.disk import remove_unless_busy
-from klamm.metadata.image.snapshot_records import image_records
 from klamm.metadata.raft.log_index import OffsetAndEpoch
 from klamm.metadata.snapshot_file import encode_snapshot, file_name, find_snapshots
+from klamm.system.descriptors import importing
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -90,6 +90,9 @@ class Snapshots:
         covered_bytes = log.size_bytes
         snapshot_id = OffsetAndEpoch(image.offset + 1, image.epoch)
         kraft_version, voters = self._metadata_log.raft.history.at(snapshot_id.offset)
+
+        with importing():
+            from klamm.metadata.image.snapshot_records import image_records
 
         sizes: list[int] = []
 

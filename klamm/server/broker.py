@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 from klamm.kproto.apis import APIS
 from klamm.server.network.policies import NO_POLICIES
 from klamm.server.network.request_counts import RequestCounts, is_service
+from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -45,9 +46,11 @@ class Broker:
     """The ports of one broker, created by `broker_assembly.py`. A node that is only a controller lacks some of them."""
 
     __slots__ = (
+        "_groups",
         "_share_coordinator",
         "_share_states",
         "_shares",
+        "_streams_topics",
         "_transactions",
         "brokers",
         "channels",
@@ -61,13 +64,13 @@ class Broker:
         "fetch_max_bytes",
         "fetch_max_wait_ms",
         "fetch_sessions",
-        "groups",
         "is_lenient",
         "kafka_clock",
         "lifecycle",
         "listeners",
         "log_dirs",
         "metadata",
+        "new_groups",
         "new_share_coordinator",
         "new_share_states",
         "new_transactions",
@@ -78,7 +81,6 @@ class Broker:
         "request_counts",
         "runtime",
         "settings",
-        "streams_topics",
         "topics",
         "verification",
         "version_limits",
@@ -100,8 +102,8 @@ class Broker:
     """Authorization, quotas, faults and observers; None if there are none."""
     replicas: Replicas
     topics: TopicCreation
-    streams_topics: StreamsTopics
-    groups: GroupCoordinator
+    new_groups: Callable[[], GroupCoordinator]
+    """Creates `groups`."""
     new_share_coordinator: Callable[[], ShareCoordinator]
     """Creates `share_coordinator`."""
     end_offsets: Callable[[Iterable[tuple[str, int]]], Work[Partitions]]
@@ -137,17 +139,21 @@ class Broker:
     encoded_topics: dict[tuple[str, int, str, bool], tuple[TopicImage, ClusterImage, bytes]]
     """(Name, version, listener, with operations) -> an encoded topic for Metadata, with the images it is from."""
 
+    _groups: GroupCoordinator | None
     _share_coordinator: ShareCoordinator | None
     _share_states: ShareStateClient | None
     _shares: SharePartitions | None
+    _streams_topics: StreamsTopics | None
     _transactions: TransactionCoordinator | None
 
     def __init__(self) -> None:
         self.encoded_topics = {}
         self.lifecycle = None
+        self._groups = None
         self._share_coordinator = None
         self._share_states = None
         self._shares = None
+        self._streams_topics = None
         self._transactions = None
         self.policies = None
         self.fetch_max_wait_ms = 0x7FFFFFFF
@@ -176,10 +182,33 @@ class Broker:
         self.change_policies(observers=(*others, observer) if is_on else others)
 
     @property
+    def groups(self) -> GroupCoordinator:
+        """Created when it is first used: a new broker has no groups."""
+        if self._groups is None:
+            with importing():
+                self._groups = self.new_groups()
+        return self._groups
+
+    @property
+    def has_groups(self) -> bool:
+        """Whether `groups` has been used."""
+        return self._groups is not None
+
+    @property
+    def streams_topics(self) -> StreamsTopics:
+        if self._streams_topics is None:
+            with importing():
+                from klamm.server.streams_topics import StreamsTopics
+
+            self._streams_topics = StreamsTopics(self.controller, self.clock)
+        return self._streams_topics
+
+    @property
     def transactions(self) -> TransactionCoordinator:
         """Created when it is first used, as most brokers start without transactions."""
         if self._transactions is None:
-            self._transactions = self.new_transactions()
+            with importing():
+                self._transactions = self.new_transactions()
         return self._transactions
 
     @property
@@ -191,7 +220,8 @@ class Broker:
     def share_coordinator(self) -> ShareCoordinator:
         """Created when it is first used, as most brokers start without share groups."""
         if self._share_coordinator is None:
-            self._share_coordinator = self.new_share_coordinator()
+            with importing():
+                self._share_coordinator = self.new_share_coordinator()
         return self._share_coordinator
 
     @property
@@ -203,7 +233,8 @@ class Broker:
     def share_states(self) -> ShareStateClient:
         """Requests to the share coordinators of the cluster. Created when it is first used, too."""
         if self._share_states is None:
-            self._share_states = self.new_share_states()
+            with importing():
+                self._share_states = self.new_share_states()
         return self._share_states
 
     def close_share_states(self) -> None:
@@ -215,7 +246,8 @@ class Broker:
     def shares(self) -> SharePartitions:
         """What share groups read of the partitions that this broker leads. Created when it is first used, too."""
         if self._shares is None:
-            from klamm.server.shares.share_partitions import SharePartitions  # imported when there are share groups
+            with importing():
+                from klamm.server.shares.share_partitions import SharePartitions
 
             self._shares = SharePartitions(self)
         return self._shares

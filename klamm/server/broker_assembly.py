@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import TYPE_CHECKING
 
-from klamm.coordinators.groups.group_coordinator import GROUP_METADATA_TOPIC, GroupCoordinator
-from klamm.coordinators.groups.group_settings import group_settings
+from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.shares import SHARE_STATE_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.runtime.steps import Work
@@ -22,13 +21,11 @@ from klamm.server.replication.replication_context import ReplicationPorts
 from klamm.server.replication.transaction_partitions import TransactionPartitions
 from klamm.server.replication.transaction_verification import Retries, TransactionVerification
 from klamm.server.security.new_policies import new_policies
-from klamm.server.security.permissions import Operation
-from klamm.server.security.topic_access import refused_topics
-from klamm.server.streams_topics import StreamsTopics
 from klamm.server.topic_creation import TopicCreation
 
 if TYPE_CHECKING:
     from klamm.client.channel import Channels
+    from klamm.coordinators.groups.group_coordinator import GroupCoordinator
     from klamm.coordinators.shares.share_coordinator import ShareCoordinator
     from klamm.coordinators.transactions.transaction_coordinator import TransactionCoordinator
     from klamm.kproto.request import RequestContext
@@ -87,7 +84,6 @@ def _add_broker_parts(broker: Broker, channels: Channels) -> None:
     broker.version_limits = config.version_limits
     broker.is_lenient = config.bool("klamm.lenient")
     broker.topics = TopicCreation(config, metadata, broker.controller)
-    broker.streams_topics = StreamsTopics(broker.controller, clock)
     broker.producer_ids = ProducerIds(config.node_id, broker.controller, lifecycle)
     broker.fetch_sessions = FetchSessions(config.int("max.incremental.fetch.session.cache.slots"), entropy)
     broker.fetch_max_bytes = config.int("fetch.max.bytes")
@@ -110,26 +106,12 @@ def _add_broker_parts(broker: Broker, channels: Channels) -> None:
 
 
 def _add_coordinators(broker: Broker, brokers: BrokerChannels) -> None:
-    config, metadata, runtime, entropy = broker.config, broker.metadata, broker.runtime, broker.entropy
+    config, metadata, runtime = broker.config, broker.metadata, broker.runtime
 
     def partition_count(topic_name: str, setting: str) -> int:
         # The topic may have been created with another setting.
         topic = metadata.image.topics.by_name.get(topic_name)
         return config.int(setting) if topic is None else len(topic.partitions)
-
-    def hidden_topics(context: RequestContext, names: Collection[str]) -> Collection[str]:
-        return refused_topics(broker, context, Operation.DESCRIBE, names)
-
-    broker.groups = GroupCoordinator(
-        group_settings(config),
-        runtime,
-        entropy,
-        lambda: partition_count(GROUP_METADATA_TOPIC, "offsets.topic.num.partitions"),
-        lambda: metadata.image,
-        broker.settings.group,
-        hidden_topics,
-        lambda: broker.share_states,
-    )
 
     def new_share_states() -> ShareStateClient:
         # Imported when there are share groups.
@@ -166,6 +148,9 @@ def _add_coordinators(broker: Broker, brokers: BrokerChannels) -> None:
             lambda: metadata.image,
         )
 
+    broker.new_groups = lambda: _new_groups(
+        broker, lambda: partition_count(GROUP_METADATA_TOPIC, "offsets.topic.num.partitions")
+    )
     broker.new_transactions, broker.new_share_coordinator = new_transactions, new_share_coordinator
     broker.new_share_states = new_share_states
 
@@ -175,3 +160,24 @@ def _add_coordinators(broker: Broker, brokers: BrokerChannels) -> None:
         return requests.end_offsets(brokers, lambda: metadata.image, partitions, config.int("request.timeout.ms"))
 
     broker.end_offsets = end_offsets
+
+
+def _new_groups(broker: Broker, partition_count: Callable[[], int]) -> GroupCoordinator:
+    from klamm.coordinators.groups.group_coordinator import GroupCoordinator
+    from klamm.coordinators.groups.group_settings import group_settings
+    from klamm.server.security.permissions import Operation
+    from klamm.server.security.topic_access import refused_topics
+
+    def hidden_topics(context: RequestContext, names: Collection[str]) -> Collection[str]:
+        return refused_topics(broker, context, Operation.DESCRIBE, names)
+
+    return GroupCoordinator(
+        group_settings(broker.config),
+        broker.runtime,
+        broker.entropy,
+        partition_count,
+        lambda: broker.metadata.image,
+        broker.settings.group,
+        hidden_topics,
+        lambda: broker.share_states,
+    )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
-from klamm.coordinators.groups.group_coordinator import GROUP_METADATA_TOPIC
+from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.shares import SHARE_STATE_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.log.cleaner.log_cleaner import LogCleaner
@@ -82,7 +82,7 @@ class CoordinatorService(Service):
 def coordinator_services(broker: Broker) -> list[Service]:
     """All coordinators of a broker."""
     return [
-        CoordinatorService(broker.kafka_clock, GROUP_METADATA_TOPIC, lambda: broker.groups, lambda: True),
+        CoordinatorService(broker.kafka_clock, GROUP_METADATA_TOPIC, lambda: broker.groups, lambda: broker.has_groups),
         CoordinatorService(
             broker.kafka_clock, TRANSACTION_STATE_TOPIC, lambda: broker.transactions, lambda: broker.has_transactions
         ),

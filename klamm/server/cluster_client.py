@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from klamm.client.operation import Backoff, FindCoordinator, FindLeaders, Offload, Send, TopicLeaders
-from klamm.coordinators.groups.group_coordinator import GROUP_METADATA_TOPIC
+from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.kproto import apis, errors
 from klamm.kproto.codec import encode_in_steps
 from klamm.kproto.errors import KafkaError, ProtocolError

@@ -36,7 +36,6 @@ from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.config_rules import ServerConfigRules
 from klamm.server.config.node_settings import controller_endpoints, is_standalone, metadata_settings
 from klamm.server.config.settings import Settings
-from klamm.server.controller_registrar import ControllerRegistrar
 from klamm.server.log_directories import LogDirectories
 from klamm.server.lost_data import LostData
 from klamm.server.network.broker_channels import RestartedBrokers
@@ -54,6 +53,7 @@ if TYPE_CHECKING:
     from klamm.log.log_config import LogConfig
     from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
+    from klamm.server.controller_registrar import ControllerRegistrar
     from klamm.server.replication.partition import Partition
     from klamm.server.service import Service
 
@@ -226,6 +226,8 @@ class Node:
         if self._is_controller:
             await self._open_for_controllers(with_fixed_ports=True)
             if not self.metadata.is_alone:
+                from klamm.server.controller_registrar import ControllerRegistrar
+
                 self._registrar = ControllerRegistrar(self.metadata, self.broker.controller, self.clock)
         if lost is not None and not is_alone:
             await self.metadata.caught_up()

@@ -10,7 +10,8 @@ import asyncio
 import errno
 import os
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Final, TypeVar
 
 from klamm.system.calls import SYSTEM
@@ -79,6 +80,17 @@ class Descriptors:
                 self._fill()
         return result
 
+    @contextmanager
+    def lend(self) -> Iterator[None]:
+        """Free one reserved descriptor for a block that opens and closes one file at a time."""
+        is_lent = self._release()
+        try:
+            yield
+        finally:
+            if is_lent:
+                with self._lock:
+                    self._fill()
+
     def _do(self, call: Callable[[], T]) -> T:
         """Returns the result of a call that needs a descriptor. Raises OSError, and EMFILE only if the reserve does not
         help.
@@ -118,3 +130,5 @@ class Descriptors:
 
 DESCRIPTORS: Final = Descriptors()
 """One per process, as the limit of file descriptors applies to the process, with all the nodes in it."""
+importing: Final = DESCRIPTORS.lend
+"""`with importing():` is for imports in a running node, which must also work when no descriptor is free."""

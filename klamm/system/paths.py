@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from urllib.parse import unquote
 
 
 def absolute(path: str) -> str:
@@ -13,5 +12,7 @@ def absolute(path: str) -> str:
 
 def of_file_url(url: str) -> str:
     """The path of a `file:` URL. As in Java, it may be relative, and its slashes may be missing or doubled."""
+    from urllib.parse import unquote
+
     path = unquote(url[len("file:") :].removeprefix("//localhost").removeprefix("//"))
     return path[1:] if os.path.splitdrive(path[1:])[0].endswith(":") else path

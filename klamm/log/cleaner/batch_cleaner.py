@@ -30,8 +30,8 @@ from klamm.kproto.records import (
     CorruptBatch,
 )
 from klamm.log.cleaner.offset_map import map_key
+from klamm.log.cleaner.plan import LastRecord
 from klamm.log.cleaner.record_filter import Kept, kept_records, rewritten
-from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.log.cleaner.cleaned_segment import CleanedSegment
@@ -45,15 +45,6 @@ _PREFIX: Final = struct.Struct(">qiibI")
 _CHECKED: Final = struct.Struct(">hiqqqhii")
 _KEPT_ATTRIBUTES: Final = LOG_APPEND_TIME | TRANSACTIONAL | CONTROL
 _LENGTH: Final = struct.Struct(">8xi4xb")
-
-
-class LastRecord(NamedTuple):
-    """The last state of a live producer: the offset of its last data record, None if only a marker is left, and its
-    epoch.
-    """
-
-    last_data_offset: int | None
-    producer_epoch: int
 
 
 def batch_size(data: bytes, position: int) -> int:

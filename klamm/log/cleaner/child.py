@@ -16,10 +16,10 @@ from contextlib import suppress
 from pathlib import PurePath
 from typing import IO, Any, Final
 
-from klamm.log.cleaner.cleaning import ChildEnded, CleanedGroup, Pass
+from klamm.log.cleaner.cleaning import CleanedGroup, Pass
 from klamm.log.cleaner.metrics import CleaningStats
 from klamm.log.cleaner.offset_map import OffsetMap
-from klamm.log.cleaner.plan import CleanerSettings, CleaningPlan
+from klamm.log.cleaner.plan import ChildEnded, CleanerSettings, CleaningPlan
 from klamm.log.cleaner.throttle import Throttle
 from klamm.log.disk.disk import RealDisk
 from klamm.log.partition.swap import remove_cleaned

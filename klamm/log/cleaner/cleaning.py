@@ -38,10 +38,6 @@ if TYPE_CHECKING:
     from klamm.log.segment.segment_file import BatchHeader
 
 
-class ChildEnded(Exception):
-    """The child process has exited during a pass."""
-
-
 class CleanedGroup(NamedTuple):
     """A cleaned segment that is on the disk with `.cleaned` names.
 

@@ -16,10 +16,8 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto.errors import KafkaError
 from klamm.log.cleaner import metrics as cleaner_metrics
 from klamm.log.cleaner.candidates import Candidates, CleanOffsets
-from klamm.log.cleaner.cleaning import ChildEnded, CleanedGroup, Pass
 from klamm.log.cleaner.metrics import CleanerMetrics
-from klamm.log.cleaner.offset_map import OffsetMap
-from klamm.log.cleaner.plan import CleanerSettings, Dirtiness, planning
+from klamm.log.cleaner.plan import ChildEnded, CleanerSettings, Dirtiness, check_map_size, planning
 from klamm.log.cleaner.throttle import Throttle
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import is_busy
@@ -28,10 +26,13 @@ from klamm.log.log_config import INT64_MAX
 from klamm.log.partition import swap
 from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.steps import Lane
+from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition
     from klamm.log.cleaner.child import ChildPass, CleanerChild
+    from klamm.log.cleaner.cleaning import CleanedGroup, Pass
+    from klamm.log.cleaner.offset_map import OffsetMap
     from klamm.log.cleaner.plan import CleaningPlan
     from klamm.log.dirs.log_dirs import LogDirs
     from klamm.log.disk.log_dir import LogDir
@@ -55,12 +56,13 @@ class CleaningAborted(Exception):
 class Worker:
     """One cleaner thread."""
 
-    def __init__(self, thread: IoThread, lane: Lane, settings: CleanerSettings) -> None:
+    def __init__(self, thread: IoThread, lane: Lane) -> None:
         self.thread = thread
         self.lane = lane
         """For its work on the event loop."""
         self.child: CleanerChild | None = None
-        self.map = OffsetMap(settings.map_bytes, settings.load_factor)
+        self.map: OffsetMap | None = None
+        """Created for its first pass."""
         self.cleaning: Cleaning | None = None
         self.timer: Timer | None = None
         """The end of its rest."""
@@ -175,15 +177,15 @@ class LogCleaner:
         if not self.settings.is_enabled:
             return
         try:
-            for n in range(self.settings.threads):
-                worker = Worker(
-                    self._new_thread(f"klamm-cleaner-{n}"), Lane(self._log_dirs.runtime.steps), self.settings
-                )
-                self._workers.append(worker)
-                self._rest(worker, 0)
+            check_map_size(self.settings.map_bytes, self.settings.load_factor)
         except ValueError as error:
             _logger.error("logs are not compacted until this setting changes: %s", error)
             self.metrics.dead_thread_count = self.settings.threads
+            return
+        for n in range(self.settings.threads):
+            worker = Worker(self._new_thread(f"klamm-cleaner-{n}"), Lane(self._log_dirs.runtime.steps))
+            self._workers.append(worker)
+            self._rest(worker, 0)
 
     def reconfigure(self, settings: CleanerSettings) -> None:
         """Apply other settings: as in Kafka, the threads abort their passes and are replaced, including failed ones."""
@@ -364,6 +366,12 @@ class LogCleaner:
             worker.child = worker.child or self._new_child()
             cleaning.run = worker.child.run(planned, self.settings, spend, now_ms)
         else:
+            with importing():
+                from klamm.log.cleaner.cleaning import Pass
+                from klamm.log.cleaner.offset_map import OffsetMap
+
+            if worker.map is None:
+                worker.map = OffsetMap(self.settings.map_bytes, self.settings.load_factor)
             disk, chunk_bytes = cleaning.log.log_dir.disk, self.settings.chunk_bytes
             cleaning.run = Pass(disk, planned, worker.map, chunk_bytes=chunk_bytes, checkpoint=spend, now_ms=now_ms)
         yield from cleaning.run.groups()

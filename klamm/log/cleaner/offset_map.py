@@ -13,7 +13,8 @@ from hashlib import blake2b
 from typing import Final
 from zlib import crc32
 
-ENTRY_BYTES: Final = 24
+from klamm.log.cleaner.plan import ENTRY_BYTES, check_map_size
+
 _DICT_ENTRY_BYTES: Final = 240
 """The memory for a key of 64 bytes and its offset in a dict that has just grown."""
 KEY_BYTES_MAX: Final = 63
@@ -38,11 +39,10 @@ class OffsetMap:
 
     def __init__(self, buffer_bytes: int, load_factor: float) -> None:
         """Raises ValueError if the buffer is too small for a single key."""
+        check_map_size(buffer_bytes, load_factor)
         self.slots = buffer_bytes // ENTRY_BYTES
         self.capacity = min(int(self.slots * load_factor), self.slots)
         """The maximum number of keys."""
-        if self.slots * load_factor <= 1:
-            raise ValueError(f"log.cleaner.dedupe.buffer.size is too small for a key: {buffer_bytes} bytes")
         self.latest_offset = -1
         """All records up to this offset are in the map."""
         self.offsets: dict[bytes, int] = {}

@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterator
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
-from klamm.log.cleaner.batch_cleaner import LastRecord
 from klamm.log.log_config import INT64_MAX
 from klamm.runtime.advances import Advances
 from klamm.tuples import NamedTuple
@@ -22,6 +21,8 @@ if TYPE_CHECKING:
     from klamm.log.segment.txn_index import AbortedTxn
 
 _INT32_MAX: Final = (1 << 31) - 1
+ENTRY_BYTES: Final = 24
+"""Of a key in an offset map."""
 SEGMENTS_PER_GROUP: Final = 32
 """Like `retention.SEGMENTS_AT_ONCE`."""
 
@@ -48,11 +49,30 @@ class CleanerSettings(NamedTuple):
         return max(self.io_buffer_bytes // self.threads // 2, 4096)
 
 
+def check_map_size(buffer_bytes: int, load_factor: float) -> None:
+    """Raises ValueError if the buffer of an offset map is too small for a single key."""
+    if buffer_bytes // ENTRY_BYTES * load_factor <= 1:
+        raise ValueError(f"log.cleaner.dedupe.buffer.size is too small for a key: {buffer_bytes} bytes")
+
+
+class ChildEnded(Exception):
+    """The child process has exited during a pass."""
+
+
 class PlannedSegment(NamedTuple):
     """A segment at the time of the plan."""
 
     base_offset: int
     size: int
+
+
+class LastRecord(NamedTuple):
+    """The last state of a live producer: the offset of its last data record, None if only a marker is left, and its
+    epoch.
+    """
+
+    last_data_offset: int | None
+    producer_epoch: int
 
 
 class CleaningPlan(NamedTuple):

@@ -7,10 +7,10 @@ registration.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.messages.unregister_controller import UnregisterControllerRequest, UnregisterControllerResponse
 from klamm.kproto.metadata_records import (
     AbortTransactionRecord,
     BeginTransactionRecord,
@@ -24,6 +24,9 @@ from klamm.metadata.controller.leadership import MIN_INSYNC_REPLICAS
 from klamm.metadata.features import ELR_VERSION, is_unregistering_controllers_supported
 from klamm.metadata.image.cluster import ControllerRegistration
 from klamm.metadata.image.image import BROKER_RESOURCE, MetadataImage
+
+if TYPE_CHECKING:
+    from klamm.kproto.messages.unregister_controller import UnregisterControllerRequest, UnregisterControllerResponse
 
 TRANSACTION_NAME = "Bootstrap records"
 ABORT_REASON = "Controller failover"
@@ -72,6 +75,8 @@ class ControllerRegistrations:
 
     def unregister(self, request: UnregisterControllerRequest) -> Decision[UnregisterControllerResponse, Message]:
         """Remove the registration of a controller that is gone. Raises KafkaError."""
+        from klamm.kproto.messages.unregister_controller import UnregisterControllerResponse
+
         image, controller_id = self._state(), request.controller_id
         if controller_id == self._node_id:
             raise KafkaError(errors.INVALID_REQUEST, "Controller cannot unregister itself while it is active.")

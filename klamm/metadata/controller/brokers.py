@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from enum import Enum
+from typing import TYPE_CHECKING
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.broker_heartbeat import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 from klamm.kproto.messages.broker_registration import BrokerRegistrationRequest
-from klamm.kproto.messages.unregister_broker import UnregisterBrokerRequest, UnregisterBrokerResponse
 from klamm.kproto.metadata_records import BrokerRegistrationChangeRecord, UnregisterBrokerRecord
 from klamm.kproto.schema import Message
 from klamm.log.machine import Decision
@@ -24,6 +24,9 @@ from klamm.metadata.controller.leadership import Leadership
 from klamm.metadata.features import is_cordoned_log_dirs_supported
 from klamm.metadata.image.cluster import BrokerRegistration
 from klamm.metadata.image.image import MetadataImage
+
+if TYPE_CHECKING:
+    from klamm.kproto.messages.unregister_broker import UnregisterBrokerRequest, UnregisterBrokerResponse
 
 __all__ = ["BrokerControl", "SessionKey"]
 
@@ -104,6 +107,8 @@ class BrokerControl:
 
     def unregister(self, request: UnregisterBrokerRequest) -> Decision[UnregisterBrokerResponse, Message]:
         """Unregister a broker, even if it is running. Its replicas stay assigned to it."""
+        from klamm.kproto.messages.unregister_broker import UnregisterBrokerResponse
+
         broker = self._state().cluster.brokers.get(request.broker_id)
         if broker is None:
             message = f"Broker ID {request.broker_id} is not currently registered"

@@ -7,15 +7,10 @@ write, and checks what eligible leader replicas (ELR) require.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse
-from klamm.kproto.messages.incremental_alter_configs import (
-    IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResponse,
-)
 from klamm.kproto.metadata_records import ClearElrRecord, ConfigRecord
 from klamm.kproto.schema import Message
 from klamm.log.machine import Decision
@@ -41,6 +36,13 @@ from klamm.metadata.image.image import (
     MetadataImage,
 )
 from klamm.runtime.steps import Work, in_parts
+
+if TYPE_CHECKING:
+    from klamm.kproto.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse
+    from klamm.kproto.messages.incremental_alter_configs import (
+        IncrementalAlterConfigsRequest,
+        IncrementalAlterConfigsResponse,
+    )
 
 _RESOURCES_PER_STEP = 4
 _CHANGES_PER_STEP = 16
@@ -72,6 +74,8 @@ class ConfigControl:
 
         `is_direct`: a client has sent the request to the controller, so no broker has checked it.
         """
+        from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsResponse
+
         row = IncrementalAlterConfigsResponse.AlterConfigsResourceResponse
         rows, records = yield from self._alter_resources(request.resources, row, False, is_direct)
         response = IncrementalAlterConfigsResponse(throttle_time_ms=0, responses=rows)
@@ -81,6 +85,8 @@ class ConfigControl:
         self, request: AlterConfigsRequest, is_direct: bool = False
     ) -> Work[Decision[AlterConfigsResponse, Message]]:
         """The original AlterConfigs: keys that are not in the request are reset to their defaults."""
+        from klamm.kproto.messages.alter_configs import AlterConfigsResponse
+
         row = AlterConfigsResponse.AlterConfigsResourceResponse
         rows, records = yield from self._alter_resources(request.resources, row, True, is_direct)
         response = AlterConfigsResponse(throttle_time_ms=0, responses=rows)

@@ -7,28 +7,33 @@ changes are undone by dropping the image. `seal` returns the image after each ba
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import cached_property
+from typing import TYPE_CHECKING
 
 from klamm.kproto.metadata_records import AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord
 from klamm.kproto.schema import Message
-from klamm.metadata.controller.acls import AclControl
 from klamm.metadata.controller.activation import ControllerRegistrations
-from klamm.metadata.controller.alter_partition import IsrControl
 from klamm.metadata.controller.broker_sessions import Timers
 from klamm.metadata.controller.brokers import BrokerControl
-from klamm.metadata.controller.client_quotas import ClientQuotaControl
 from klamm.metadata.controller.config_changes import ConfigRules
 from klamm.metadata.controller.configs import ConfigControl
 from klamm.metadata.controller.delegation_tokens import TokenControl, TokenSettings
 from klamm.metadata.controller.elections import ElectionControl, ElectionSettings
-from klamm.metadata.controller.feature_levels import FeatureControl, QuorumVersion
 from klamm.metadata.controller.leadership import Leadership
-from klamm.metadata.controller.partition_reassignments import ReassignmentControl
 from klamm.metadata.controller.producer_ids import ProducerIdControl
-from klamm.metadata.controller.scram import ScramControl
 from klamm.metadata.controller.topics import TopicControl, TopicDefaults
 from klamm.metadata.image.image import MetadataDelta, MetadataImage
 from klamm.runtime.entropy import Entropy
+from klamm.system.descriptors import importing
 from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.metadata.controller.acls import AclControl
+    from klamm.metadata.controller.alter_partition import IsrControl
+    from klamm.metadata.controller.client_quotas import ClientQuotaControl
+    from klamm.metadata.controller.feature_levels import FeatureControl, QuorumVersion
+    from klamm.metadata.controller.partition_reassignments import ReassignmentControl
+    from klamm.metadata.controller.scram import ScramControl
 
 
 class ControllerSettings(NamedTuple):
@@ -72,20 +77,58 @@ class Controller:
             settings.local_broker_id,
             settings.session_timeout_ms,
         )
-        self.isr = IsrControl(self.state, self.leadership, self.brokers.current_broker)
         self.elections = ElectionControl(self.state, self.leadership, settings.elections)
-        self.reassignments = ReassignmentControl(self.state, self.leadership)
         self.controllers = ControllerRegistrations(self.state, settings.node_id)
         self.configs = ConfigControl(self.state, rules)
         self.topics = TopicControl(self.state, self.configs, rules, settings.topic_defaults, settings.node_id, entropy)
         self.producer_ids = ProducerIdControl(self.state, self.brokers)
-        self.quotas = ClientQuotaControl(self.state)
-        self.scram = ScramControl(self.state)
-        self.acls = AclControl(self.state, entropy)
         self.tokens = TokenControl(self.state, settings.tokens, entropy)
-        self.features = FeatureControl(
-            self.state, settings.node_id, settings.static_configs, quorum, settings.static_voters
-        )
+        self._settings, self._entropy, self._quorum = settings, entropy, quorum
+
+    # Most nodes never need the following parts, so each is imported with its first request.
+
+    @cached_property
+    def isr(self) -> IsrControl:
+        with importing():
+            from klamm.metadata.controller.alter_partition import IsrControl
+
+        return IsrControl(self.state, self.leadership, self.brokers.current_broker)
+
+    @cached_property
+    def reassignments(self) -> ReassignmentControl:
+        with importing():
+            from klamm.metadata.controller.partition_reassignments import ReassignmentControl
+
+        return ReassignmentControl(self.state, self.leadership)
+
+    @cached_property
+    def quotas(self) -> ClientQuotaControl:
+        with importing():
+            from klamm.metadata.controller.client_quotas import ClientQuotaControl
+
+        return ClientQuotaControl(self.state)
+
+    @cached_property
+    def scram(self) -> ScramControl:
+        with importing():
+            from klamm.metadata.controller.scram import ScramControl
+
+        return ScramControl(self.state)
+
+    @cached_property
+    def acls(self) -> AclControl:
+        with importing():
+            from klamm.metadata.controller.acls import AclControl
+
+        return AclControl(self.state, self._entropy)
+
+    @cached_property
+    def features(self) -> FeatureControl:
+        with importing():
+            from klamm.metadata.controller.feature_levels import FeatureControl
+
+        own = self._settings
+        return FeatureControl(self.state, own.node_id, own.static_configs, self._quorum, own.static_voters)
 
     def on_leadership(self) -> Timers:
         """The timers of a new active controller: broker sessions and periodic elections."""

@@ -5,7 +5,6 @@ The metadata contains no secrets: all nodes have the same secret key, from which
 
 from __future__ import annotations
 
-import hmac
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
@@ -18,6 +17,7 @@ from klamm.log.machine import Decision
 from klamm.metadata.features import is_delegation_token_supported
 from klamm.metadata.image.image import MetadataImage
 from klamm.runtime.entropy import Entropy
+from klamm.system.descriptors import importing
 from klamm.tuples import NamedTuple
 
 _TIME_MAX: Final = (1 << 63) - 1
@@ -34,6 +34,9 @@ class TokenSettings(NamedTuple):
 
 def hmac_of(secret_key: str, token_id: str) -> bytes:
     """What a client needs to authenticate with a token."""
+    with importing():
+        import hmac
+
     return hmac.digest(secret_key.encode(), token_id.encode(), "sha512")
 
 
@@ -95,6 +98,9 @@ class TokenControl:
         return secret_key
 
     def _find(self, token_hmac: bytes) -> DelegationTokenRecord:
+        with importing():
+            import hmac
+
         secret_key, tokens = self._secret_key(), self._state().delegation_tokens
         if len(self._hmacs) > 2 * len(tokens):
             self._hmacs.clear()

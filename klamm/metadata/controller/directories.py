@@ -6,9 +6,9 @@ A replica in an offline directory cannot lead. Only its own broker reports where
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
 
 from klamm.kproto import errors
-from klamm.kproto.messages.assign_replicas_to_dirs import AssignReplicasToDirsRequest, AssignReplicasToDirsResponse
 from klamm.kproto.metadata_records import BrokerRegistrationChangeRecord
 from klamm.kproto.schema import Message
 from klamm.log.machine import Decision
@@ -17,9 +17,10 @@ from klamm.metadata.image.cluster import BrokerRegistration
 from klamm.metadata.image.image import MetadataImage
 from klamm.runtime.steps import Work
 
+if TYPE_CHECKING:
+    from klamm.kproto.messages.assign_replicas_to_dirs import AssignReplicasToDirsRequest, AssignReplicasToDirsResponse
+
 _ASSIGNMENTS_PER_STEP = 16
-RequestedDirectory = AssignReplicasToDirsRequest.DirectoryData
-AssignedDirectory = AssignReplicasToDirsResponse.DirectoryData
 CurrentBroker = Callable[[int, int], BrokerRegistration]
 
 
@@ -41,21 +42,24 @@ class DirectoryControl:
 
         A replica in an offline directory is removed from the ISR. Raises KafkaError like `current_broker`.
         """
+        from klamm.kproto.messages.assign_replicas_to_dirs import AssignReplicasToDirsResponse
+
         broker = self._current_broker(request.broker_id, request.broker_epoch)
         records: list[Message] = []
+        directory_row = AssignReplicasToDirsResponse.DirectoryData
         response = AssignReplicasToDirsResponse(throttle_time_ms=0, error_code=errors.NONE, directories=[])
-        lost: list[RequestedDirectory] = []
+        lost: list[AssignReplicasToDirsRequest.DirectoryData] = []
         for directory in request.directories:
             if not broker.has_online_directory(directory.id):
                 lost.append(directory)
-            assigned = AssignedDirectory(id=directory.id, topics=[])
+            assigned = directory_row(id=directory.id, topics=[])
             response.directories.append(assigned)
             for topic in directory.topics:
-                assigned.topics.append(AssignedDirectory.TopicData(topic_id=topic.topic_id, partitions=[]))
+                assigned.topics.append(directory_row.TopicData(topic_id=topic.topic_id, partitions=[]))
                 for row in topic.partitions:
                     code = self._assign(broker, directory.id, topic.topic_id, row.partition_index, records)
                     assigned.topics[-1].partitions.append(
-                        AssignedDirectory.TopicData.PartitionData(partition_index=row.partition_index, error_code=code)
+                        directory_row.TopicData.PartitionData(partition_index=row.partition_index, error_code=code)
                     )
                     if not len(records) % _ASSIGNMENTS_PER_STEP:
                         yield

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.messages.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.kproto.metadata_records import RemoveTopicRecord, TopicRecord
 from klamm.kproto.schema import Message
@@ -32,6 +32,9 @@ from klamm.metadata.image.partition import RECOVERED, PartitionRegistration
 from klamm.runtime.entropy import Entropy
 from klamm.runtime.steps import Work, in_parts
 from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.kproto.messages.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse
 
 PARTITIONS_PER_REQUEST_MAX = 10_000
 _TOPICS_PER_STEP = 8
@@ -98,6 +101,8 @@ class TopicControl:
 
     def create_partitions(self, request: CreatePartitionsRequest) -> Work[Decision[CreatePartitionsResponse, Message]]:
         """Add partitions to topics. Existing records are not moved."""
+        from klamm.kproto.messages.create_partitions import CreatePartitionsResponse
+
         counts = yield from _count(topic.name for topic in request.topics)
         response = CreatePartitionsResponse(throttle_time_ms=0, results=[])
         records: list[Message] = []

@@ -179,10 +179,11 @@ class RaftReplica:
         """The epoch and leader for a response."""
         from klamm.metadata.raft.messages import LeaderHint
 
-        is_known = self.leader_id != NO_NODE
-        return LeaderHint(
-            self.leader_id, self.epoch, endpoint_of(self.state.endpoints, listener_name) if is_known else None
-        )
+        return LeaderHint(self.leader_id, self.epoch, self.leader_endpoint(listener_name))
+
+    def leader_endpoint(self, listener_name: str) -> VoterEndpoint | None:
+        """None if the leader is unknown, or has no such listener."""
+        return None if self.leader_id == NO_NODE else endpoint_of(self.state.endpoints, listener_name)
 
     def leader_only_error(self, epoch: int) -> int:
         """The error for a request that only the leader of `epoch` can serve; NONE if this replica can."""

@@ -197,8 +197,7 @@ def _check_ports(endpoints: Sequence[Endpoint]) -> None:
         if endpoint.port:
             ports.setdefault(endpoint.port, []).append(endpoint)
     for sharing in ports.values():
-        versions = sorted(_ip_version(endpoint.host) for endpoint in sharing)
-        if len(sharing) > 1 and versions != [4, 6]:
+        if len(sharing) > 1 and sorted(_ip_version(endpoint.host) for endpoint in sharing) != [4, 6]:
             listed = ",".join(map(str, sharing))
             entries = [str(endpoint) for endpoint in endpoints]
             sent = _not_created(entries, f"Each listener must have a different port, listeners: [{', '.join(entries)}]")

@@ -10,13 +10,9 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from klamm.metadata.image.image import BROKER_RESOURCE, EMPTY
-from klamm.server.network.broker_channels import BrokerChannels
 from klamm.server.quotas.replication_quota import FOLLOWER, LEADER, ReplicationQuota
-from klamm.server.replication.alter_partition import IsrChanges
-from klamm.server.replication.following import fetch_version
 from klamm.server.replication.isr import UNKNOWN
-from klamm.server.replication.replica_fetcher import FetcherPorts, FetcherSettings
-from klamm.server.replication.replica_fetchers import ReplicaFetchers
+from klamm.system.descriptors import importing
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -26,10 +22,12 @@ if TYPE_CHECKING:
     from klamm.runtime.clock import Clock, Timer
     from klamm.server.config.settings import Settings
     from klamm.server.network.controller_channel import ControllerClient
+    from klamm.server.replication.alter_partition import IsrChanges
     from klamm.server.replication.followed_partition import FollowedPartition
     from klamm.server.replication.isr import IsrChange
     from klamm.server.replication.partition import Partition
     from klamm.server.replication.replica import Wakeable
+    from klamm.server.replication.replica_fetchers import ReplicaFetchers
 
 log = logging.getLogger(__name__)
 
@@ -71,12 +69,17 @@ class ReplicationContext:
         """The throttle for moves between log directories; it applies to all replicas."""
         self._isr_changes: IsrChanges | None = None
         self._fetchers: ReplicaFetchers | None = None
+        """Both are created when first used: a single broker needs neither."""
         self._timer: Timer | None = None
-        if ports is not None:
-            self._isr_changes = IsrChanges(ports.controller, clock, node_id, ports.broker_epoch, self.read_done)
-            self._fetchers = ReplicaFetchers(self._fetcher_ports(ports), self._int("num.replica.fetchers"))
+        self._is_closed = False
 
-    def _fetcher_ports(self, ports: ReplicationPorts) -> FetcherPorts:
+    def _new_fetchers(self, ports: ReplicationPorts) -> ReplicaFetchers:
+        with importing():
+            from klamm.server.network.broker_channels import BrokerChannels
+            from klamm.server.replication.following import fetch_version
+            from klamm.server.replication.replica_fetcher import FetcherPorts, FetcherSettings
+            from klamm.server.replication.replica_fetchers import ReplicaFetchers
+
         settings = FetcherSettings(
             wait_max_ms=self._int("replica.fetch.wait.max.ms"),
             min_bytes=self._int("replica.fetch.min.bytes"),
@@ -85,7 +88,7 @@ class ReplicationContext:
             backoff_ms=self._int("replica.fetch.backoff.ms"),
             socket_timeout_ms=self._int("replica.socket.timeout.ms"),
         )
-        return FetcherPorts(
+        fetcher_ports = FetcherPorts(
             self._node_id,
             BrokerChannels(ports.channels, self.endpoint),
             settings,
@@ -94,6 +97,7 @@ class ReplicationContext:
             self.follower_quota,
             self.read_done,
         )
+        return ReplicaFetchers(fetcher_ports, self._int("num.replica.fetchers"))
 
     # -- settings --
 
@@ -218,6 +222,13 @@ class ReplicationContext:
 
     def propose(self, partition: Partition, change: IsrChange) -> None:
         """Request an ISR change from the controller."""
+        if self._isr_changes is None and (ports := self._ports) is not None and not self._is_closed:
+            with importing():
+                from klamm.server.replication.alter_partition import IsrChanges
+
+            self._isr_changes = IsrChanges(
+                ports.controller, self.clock, self._node_id, ports.broker_epoch, self.read_done
+            )
         if self._isr_changes is not None:
             self._isr_changes.propose(partition, change)
 
@@ -227,6 +238,8 @@ class ReplicationContext:
 
     def follow(self, partition: FollowedPartition) -> None:
         """Fetch `partition` from its current leader."""
+        if self._fetchers is None and self._ports is not None:
+            self._fetchers = self._new_fetchers(self._ports)
         if self._fetchers is not None:
             self._fetchers.follow(partition)
 
@@ -236,6 +249,7 @@ class ReplicationContext:
 
     def close(self) -> None:
         """Stop fetching, and send no more requests."""
+        self._is_closed = True
         if self._timer is not None:
             self._timer.cancel()
         if self._isr_changes is not None:

@@ -18,9 +18,8 @@ from compat.harness.waiting import eventually
 from klamm.kproto.records import Record, build_batch
 from klamm.log.cleaner import log_cleaner as cleaner_module
 from klamm.log.cleaner.child import CleanerChild
-from klamm.log.cleaner.cleaning import ChildEnded
 from klamm.log.cleaner.log_cleaner import LogCleaner
-from klamm.log.cleaner.plan import CleanerSettings, CleaningPlan, PlannedSegment
+from klamm.log.cleaner.plan import ChildEnded, CleanerSettings, CleaningPlan, PlannedSegment
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk.disk import RealDisk
 from klamm.log.log_config import LogConfig

@@ -10,7 +10,7 @@ import pytest
 
 from klamm.kproto import records
 from klamm.kproto.records import CONTROL, CONTROL_ABORT, CONTROL_COMMIT
-from klamm.log.cleaner.batch_cleaner import LastRecord
+from klamm.log.cleaner.plan import LastRecord
 from klamm.log.segment.txn_index import AbortedTxn
 from tests.log.cleaner.test_rules import DIR, NOW, RETENTION, Cleaner, Result, Row, batch, marker
 

@@ -22,10 +22,9 @@ from klamm.kproto.records import (
     build_batch,
     control_key,
 )
-from klamm.log.cleaner.batch_cleaner import LastRecord
 from klamm.log.cleaner.cleaning import CleanedGroup, Pass
 from klamm.log.cleaner.offset_map import OffsetMap
-from klamm.log.cleaner.plan import CleaningPlan, PlannedSegment, grouped
+from klamm.log.cleaner.plan import CleaningPlan, LastRecord, PlannedSegment, grouped
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.segment.txn_index import AbortedTxn
 
