@@ -16,7 +16,7 @@ SOAK := soak-tests soak-seeds soak-mutants soak-compat soak-kills soak-image soa
 # The tests start hundreds of processes. Without stored bytecode, each compiles klamm again.
 unexport PYTHONDONTWRITEBYTECODE
 
-NATIVE := hatch_build.py klamm/native/_record_walk.c
+NATIVE := hatch_build.py $(wildcard klamm/native/*.[ch])
 
 # An environment of an older or missing Python is created again, if make has set it up.
 ifneq ($(shell $(BIN)/python -c $(IS_NEW_ENOUGH) 2>/dev/null && echo yes),yes)

@@ -18,14 +18,15 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-SOURCE = "klamm/native/_record_walk.c"
-EXTENSION = "klamm/native/_record_walk.abi3.so"
-OPTIONS = ["-std=c11", "-O2", "-fPIC", "-DPy_LIMITED_API=0x030B0000"]
+SOURCES = sorted(Path(__file__).parent.glob("klamm/native/*.c"))
+EXTENSION = "klamm/native/_native.abi3.so"
+OPTIONS = ["-std=c11", "-O2", "-fPIC", "-fno-builtin", "-DPy_LIMITED_API=0x030B0000"]
 LZ4 = "lz4>=4.3; python_version < '3.15' and (platform_machine == 'x86_64' or platform_machine == 'aarch64')"
 
 
@@ -40,7 +41,7 @@ class NativePart(BuildHookInterface[Any]):
         is_editable = version == "editable"
         target = root / EXTENSION if is_editable else Path(self.directory) / "native" / Path(EXTENSION).name
         target.unlink(missing_ok=True)
-        reason = why_not() or build(root / SOURCE, target)
+        reason = why_not() or build(SOURCES, target)
         if reason:
             if os.environ.get("KLAMM_REQUIRE_NATIVE"):
                 raise RuntimeError(f"KLAMM_REQUIRE_NATIVE is set, but {reason}")
@@ -82,16 +83,16 @@ def compilers() -> list[list[str]]:
     return [command for command in commands if command and shutil.which(command[0])]
 
 
-def build(source: Path, target: Path) -> str:
-    """Compile `source` to `target`. Returns why that failed; empty if it did not."""
+def build(sources: list[Path], target: Path, more_options: Sequence[str] = ()) -> str:
+    """Compile `sources` to `target`. Returns why that failed; empty if it did not."""
     found = compilers()
     if not found:
         return "there is no C compiler"
     target.parent.mkdir(parents=True, exist_ok=True)
-    options = [*OPTIONS, f"-I{sysconfig.get_path('include')}"]
+    options = [*OPTIONS, *more_options, f"-I{sysconfig.get_path('include')}"]
     options += ["-bundle", "-undefined", "dynamic_lookup"] if sys.platform == "darwin" else ["-shared"]
     beside = target.with_suffix(f".{os.getpid()}")
-    command = [*found[0], *options, str(source), "-o", str(beside)]
+    command = [*found[0], *options, *map(str, sources), "-o", str(beside)]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
         beside.unlink(missing_ok=True)

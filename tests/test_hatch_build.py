@@ -56,7 +56,7 @@ def test_a_failed_compilation_leaves_nothing_behind(hook: Any, tmp_path: Path) -
         pytest.skip("there is no C compiler")
     source = tmp_path / "broken.c"
     source.write_text("this is not C")
-    assert "failed" in hook.build(source, tmp_path / "out" / "broken.so")
+    assert "failed" in hook.build([source], tmp_path / "out" / "broken.so")
     assert list((tmp_path / "out").iterdir()) == []
 
 

@@ -34,6 +34,7 @@ _XERIAL_MAGIC: Final = b"\x82SNAPPY\x00"
 _XERIAL_HEADER: Final = _XERIAL_MAGIC + struct.pack(">ii", 1, 1)
 _XERIAL_BLOCK: Final = 32 * 1024  # the block size of snappy-java's stream
 _LZ4_MAGIC: Final = b"\x04\x22\x4d\x18"
+_LZ4_USUAL_START: Final = _LZ4_MAGIC + b"\x60"  # independent blocks, and neither checksums nor a size
 _LZ4_HIGH_LEVEL_MIN: Final = 3
 _ZSTD_BLOCK_MAX: Final = 128 * 1024
 _ZSTD_PIECE: Final = 4096
@@ -118,6 +119,24 @@ def decompress(
     """
     parts = list(decompressed(codec, data, size_bytes_max, ignore_lz4_header_checksum=ignore_lz4_header_checksum))
     return parts[0] if len(parts) == 1 else b"".join(parts)
+
+
+def decompress_small(codec: int, data: _Bytes, size_bytes_max: int) -> bytes | None:
+    """`decompress` with few steps, for a limit of at most a megabyte. None if it would fail."""
+    try:
+        if codec == LZ4 and data[:5] == _LZ4_USUAL_START and (frame := library("lz4.frame")) is not None:
+            opened, _, is_complete = frame.decompress_chunk(frame.create_decompression_context(), data, size_bytes_max)
+            return opened if is_complete else None
+        # zstd is decompressed in tiny steps if the limit is low.
+        parts = decompressed(codec, data, DECOMPRESSED_SIZE_BYTES_MAX if codec == ZSTD else size_bytes_max)
+        whole = b""
+        for part in parts:
+            whole += part
+            if len(whole) > size_bytes_max:
+                return None
+    except (CompressionError, RuntimeError):
+        return None
+    return whole
 
 
 def decompressed(

@@ -24,7 +24,7 @@ SCRATCH_BYTES: Final = 65536
 _GROWTH_START: Final = 131072
 _GROWTH_STEP: Final = 65536
 _SPARE_BYTES_MAX: Final = 16 * 1024 * 1024
-_SIZE: Final = struct.Struct(">i")
+_UNPACK_SIZE: Final = struct.Struct(">i").unpack_from
 _HEADER: Final = struct.Struct(">hhih")
 _HEADER_START: Final = struct.Struct(">hhi")
 _PREFIX_0: Final = struct.Struct(">ii").pack
@@ -135,7 +135,7 @@ class FrameReader:
     to one event loop, because reading and splitting are two steps.
     """
 
-    __slots__ = ("_big", "_have", "_need", "_scratch", "_spares", "_tail", "error", "owned", "size_max")
+    __slots__ = ("_big", "_have", "_need", "_scratch", "_spares", "_tail", "error", "is_large", "owned", "size_max")
 
     def __init__(self, scratch: memoryview, size_max: int, spares: SpareBuffers | None = None) -> None:
         self._scratch = scratch
@@ -143,15 +143,12 @@ class FrameReader:
         self.size_max = size_max
         self._tail = b""  # the start of an incomplete frame from the scratch buffer
         self._big: bytearray | None = None
+        self.is_large = False
+        """Whether the incomplete frame has its own buffer."""
         self._have = self._need = 0
         self.owned = False
         self.error: ProtocolError | None = None
         """Set after an invalid size: below 0 or above the limit. The frames before it are valid."""
-
-    @property
-    def is_large(self) -> bool:
-        """Whether the incomplete frame has its own buffer."""
-        return self._big is not None
 
     @property
     def pending_bytes(self) -> int:
@@ -171,7 +168,7 @@ class FrameReader:
     def buffer(self) -> memoryview:
         """The buffer for the next bytes; never empty."""
         if self._big is None:
-            return self._scratch[len(self._tail) :]
+            return self._scratch[len(self._tail) :] if self._tail else self._scratch
         if self._have == len(self._big):
             self._big = self._big + bytes(min(_rounded(self._need), self._have * 4) - self._have)
         return memoryview(self._big)[self._have : self._need]
@@ -187,17 +184,25 @@ class FrameReader:
         """The complete frames, without their sizes. Check `error` afterwards."""
         if self._big is not None:
             return self._received_big(count)
+        return self.split(0, self.join(count) if self._tail else count)
+
+    def join(self, count: int) -> int:
+        """The first half of `received`, unless `is_large`: scratch then begins with a frame. Returns where it ends."""
         held = len(self._tail)
-        end = held + count
-        data = self._scratch
         if held:
-            data[:held] = self._tail
+            self._scratch[:held] = self._tail
             self._tail = b""
-        frames: list[memoryview] = []
-        position = 0
+        return held + count
+
+    def split(self, position: int, end: int) -> list[memoryview]:
+        """The second half: the frames from `position` on. Those before it are served."""
+        data = self._scratch
         self.owned = False
+        if end - position > 4 and _UNPACK_SIZE(data, position)[0] == end - position - 4 <= self.size_max:
+            return [data[position + 4 : end]]
+        frames: list[memoryview] = []
         while end - position >= 4:
-            (size,) = _SIZE.unpack_from(data, position)
+            (size,) = _UNPACK_SIZE(data, position)
             if size < 0 or size > self.size_max:
                 self.error = ProtocolError(f"invalid frame size {size} (the limit is {self.size_max})")
                 return frames
@@ -214,7 +219,7 @@ class FrameReader:
         return frames
 
     def _start_big(self, size: int, start: memoryview) -> None:
-        self._need = size
+        self._need, self.is_large = size, True
         self._have = len(start)
         self._big = self._spares.take(size) or bytearray(min(_rounded(size), max(_GROWTH_START, self._have)))
         self._big[: self._have] = start
@@ -226,7 +231,7 @@ class FrameReader:
         assert self._big is not None
         frame = memoryview(self._big)[: self._need]
         self._spares.put(self._big)
-        self._big = None
+        self._big, self.is_large = None, False
         self.owned = True
         return [frame]
 

@@ -1,15 +1,15 @@
 """Checks the records of a produced batch like Kafka's broker, without creating objects.
 
-`walk` is native code (`_record_walk.c`, about 10 ns a record) if it was built, otherwise `walk_in_python` (about
-1 us). Both return the same for any bytes. KLAMM_PURE_PYTHON=1 in the environment selects the Python form.
+`walk` is native code (`record_walk.c`, about 10 ns a record) if it was built, otherwise `walk_in_python` (about
+1 us). Both return the same for any bytes.
 """
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 from typing import Final
 
+from klamm import native
 from klamm.kproto.record_encoding import wrap
 from klamm.kproto.schema import RecordBytes
 from klamm.kproto.varint import ONE_BYTE, read_varint, read_varlong
@@ -27,10 +27,6 @@ OVERLONG: Final = 5
 """The length of a record takes more than five bytes."""
 TOO_LONG: Final = 6
 """A record is longer than the limit."""
-
-FORM: Final = 3
-"""Increase it here and in the C file if the arguments or results of `walk` change. An extension compiled from an older
-source is not used."""
 
 LENGTH_MAX: Final = (1 << 31) - 1
 
@@ -116,16 +112,5 @@ def _after_headers(data: RecordBytes, at: int) -> int:
     return at
 
 
-def _select() -> Callable[..., Walked]:
-    if not os.environ.get("KLAMM_PURE_PYTHON"):
-        try:
-            from klamm.native import _record_walk as native
-        except ImportError:
-            return walk_in_python
-        if getattr(native, "FORM", 0) == FORM:
-            return native.walk
-    return walk_in_python
-
-
-walk = _select()
-is_native: Final = walk is not walk_in_python
+walk: Final[Callable[..., Walked]] = native.c.walk if native.IS_ON else walk_in_python
+is_native: Final = native.IS_ON

@@ -11,6 +11,7 @@ import struct
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
+from klamm import native
 from klamm.kproto import compression as codecs
 from klamm.kproto.batch_header import ATTRIBUTES_AT as ATTRIBUTES_AT
 from klamm.kproto.batch_header import BASE_OFFSET_AT as BASE_OFFSET_AT
@@ -81,9 +82,9 @@ def _load_crc32c(data: RecordBytes, value: int = 0) -> int:
     return crc32c(data, value)
 
 
-crc32c: Callable[..., int] = _load_crc32c
-"""CRC-32C of data, continuing from an earlier value. Call it as `records.crc32c`: the first call replaces it with the
-library's function, because importing the library takes longer than importing all of kproto."""
+crc32c: Callable[..., int] = native.c.crc32c if native.IS_ON and native.c.HAS_FAST_CRC32C else _load_crc32c
+"""CRC-32C of data, continuing from an earlier value. Call it as `records.crc32c`: without native code the first call
+replaces it with the library's function, because importing the library takes longer than importing all of kproto."""
 
 
 def batches(buffer: RecordBytes) -> Iterator[Batch]:

@@ -71,7 +71,6 @@ class LogConfig:
         "is_compact",
         "is_delete",
         "is_log_append_time",
-        "is_plain",
         "max_compaction_lag_ms",
         "max_decompressed_message_bytes",
         "max_message_bytes",
@@ -144,13 +143,6 @@ class LogConfig:
         """The codec of stored batches; None for the producer's."""
         self.preallocated_bytes = self.segment_bytes if self.preallocate else 0
         """The initial file size of a new segment."""
-        self.is_plain = (
-            not self.is_compact
-            and not self.is_log_append_time
-            and self.target_codec is None
-            and self.message_timestamp_before_max_ms == INT64_MAX
-        )
-        """Whether a valid batch is stored unchanged, so that its records need no conversion."""
 
     def compression_level(self, codec: int) -> int | None:
         """The configured level of a codec; None if it has none or uses its default."""

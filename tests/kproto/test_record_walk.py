@@ -32,13 +32,9 @@ ANY = (-(1 << 63), (1 << 63) - 1)
 
 
 def native() -> Walk:
-    try:
-        from klamm.native import _record_walk
-    except ImportError:
-        pytest.skip("klamm was built without its native part: no C compiler, or KLAMM_PURE_PYTHON")
-    if _record_walk.FORM != record_walk.FORM:
-        pytest.skip("the native part is of an older source: make builds it again")
-    return _record_walk.walk
+    if not record_walk.is_native:
+        pytest.skip("klamm has no native part: no C compiler, KLAMM_PURE_PYTHON, or a module of an older source")
+    return record_walk.walk
 
 
 @pytest.fixture(params=["python", "native"])

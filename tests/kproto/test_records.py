@@ -216,7 +216,8 @@ def test_importing_loads_no_codec() -> None:
         "slow = {'crc32c', 'lz4', 'zstandard', 'cramjam', 'zlib', 'dataclasses', 'asyncio', 'logging'}\n"
         "assert not slow & set(sys.modules), slow & set(sys.modules)\n"
         "r.build_batch([r.Record(0, 0, None, None)])\n"
-        "assert 'crc32c' in sys.modules and 'lz4' not in sys.modules\n"
+        "assert 'lz4' not in sys.modules\n"
+        "assert ('crc32c' in sys.modules) is not (r.native.IS_ON and r.native.c.HAS_FAST_CRC32C == 1)\n"
     )
     root = Path(klamm.__file__).parents[1]
     subprocess.run([sys.executable, "-c", code], cwd=root, check=True)

@@ -93,7 +93,7 @@ def test_the_container(engine: Engine) -> None:
         assert (check["Test"], check.get("StartPeriod")) == (["CMD", "klamm-health"], None)
         assert engine.succeeds("exec", container, "sh", "-c", "nc -z localhost 9999 && pgrep -f kafka")
         assert not engine.succeeds("exec", container, "nc", "-z", "localhost", "9092")
-        assert engine.succeeds("exec", container, "python", "-c", "import klamm.native._record_walk")
+        assert engine.succeeds("exec", container, "python", "-c", "import klamm.native._native")
         start = time.monotonic()
         engine.run("stop", "--time", "20", container)
         assert time.monotonic() - start < 10, "the broker did not stop on SIGTERM"

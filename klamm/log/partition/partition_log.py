@@ -18,8 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.record_walk import OUT_OF_ORDER, walk
-from klamm.kproto.records import HEADER, HEADER_SIZE
+from klamm.kproto.records import HEADER
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import is_busy
 from klamm.log.log_config import INT64_MAX
@@ -28,7 +27,7 @@ from klamm.log.partition.flushing import Flushing, sync_file
 from klamm.log.partition.jobs import LogJobs
 from klamm.log.partition.log_reader import EMPTY, FetchData, LogReader
 from klamm.log.partition.partition_metadata import InconsistentTopicId
-from klamm.log.partition.record_checks import WALKED_AT_ONCE_BYTES
+from klamm.log.partition.record_checks import is_ordinary
 from klamm.log.partition.truncation import FileCut, Truncation
 from klamm.log.producers import producer_snapshot
 from klamm.log.producers.producer_replay import Snapshots, aborted_of, load_producers
@@ -63,6 +62,7 @@ _INT32_MAX: Final = (1 << 31) - 1
 _PACK_OFFSET: Final = struct.Struct(">q").pack_into
 _PACK_EPOCH: Final = struct.Struct(">i").pack_into
 _UNPACK: Final = HEADER.unpack_from
+_new: Final = tuple.__new__
 
 
 class Appended(NamedTuple):
@@ -200,31 +200,11 @@ class PartitionLog:
             header = _UNPACK(batches)
         except struct.error:
             raise validation.NotOneBatch(f"the append has {size} bytes and no record batch") from None
-        base, length, _, magic, crc, attributes, delta, base_ms, max_ms, producer_id, _, sequence, count = header
-        is_right = False
-        if origin == validation.COORDINATOR:
-            # The broker has built this batch itself.
-            is_right = length + 12 == size <= config.max_message_bytes and not config.is_log_append_time
-        elif (
-            attributes & ~records.TRANSACTIONAL == 0
-            and length + 12 == size <= config.max_message_bytes
-            and magic == 2
-            and base == 0
-            and delta + 1 == count > 0
-            and size <= WALKED_AT_ONCE_BYTES
-            and config.is_plain
-            and (producer_id < 0 or sequence >= 0)
-            and origin == validation.CLIENT
-            and records.crc32c(batches[21:]) == crc
-        ):
-            # The complete check of an ordinary batch.
-            latest = now_ms + config.message_timestamp_after_max_ms
-            if latest > INT64_MAX:
-                latest = INT64_MAX
-            verdict, _, _, highest, _ = walk(
-                batches, HEADER_SIZE, 0, count, base_ms, now_ms - INT64_MAX, latest, False, True
-            )
-            is_right = verdict <= OUT_OF_ORDER and highest == max_ms
+        if origin == validation.CLIENT:
+            is_right = is_ordinary(batches, header, config, now_ms)
+        else:  # a coordinator has built the batch itself
+            is_whole = header[1] + 12 == size <= config.max_message_bytes
+            is_right = origin == validation.COORDINATOR and is_whole and not config.is_log_append_time
         if not is_right:
             batches = validation.prepare(batches, origin, config, now_ms, at_once=at_once)
             size = len(batches)
@@ -284,7 +264,7 @@ class PartitionLog:
         if last_offset - self.flushing.synced_offset >= config.flush_messages - 1:
             written = self.flush(required_offset=last_offset + 1)
         append_time = now_ms if config.is_log_append_time else -1
-        return Appended(first_offset, last_offset, append_time, self.log_start_offset, written)
+        return _new(Appended, (first_offset, last_offset, append_time, self.log_start_offset, written, False))
 
     def _check_producer(
         self,

@@ -8,15 +8,19 @@ from __future__ import annotations
 
 import mmap
 from itertools import islice
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import compression, errors, record_walk, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.record_encoding import Record
 from klamm.kproto.record_walk import BROKEN, OUT_OF_ORDER, OUT_OF_TIME, SOUND, walk
-from klamm.kproto.records import HEADER_SIZE, NO_TIMESTAMP, Batch
+from klamm.kproto.records import ATTRIBUTES_AT, HEADER_SIZE, NO_TIMESTAMP, Batch
 from klamm.log.log_config import INT64_MAX, LogConfig
 from klamm.system.calls import SYSTEM
+
+if TYPE_CHECKING:
+    from klamm.kproto.schema import RecordBytes
+    from klamm.log.segment.segment_file import BatchHeader
 
 INT64_MIN: Final = -INT64_MAX - 1
 
@@ -24,6 +28,8 @@ WALKED_AT_ONCE_BYTES: Final = 1 << 22 if record_walk.is_native else 1 << 17
 """Records of this size are checked in a few milliseconds, however small they are."""
 OPENED_AT_ONCE_BYTES: Final = min(1 << 20, WALKED_AT_ONCE_BYTES)
 """Data of this size is decompressed in a few milliseconds."""
+SMALL_BYTES: Final = 1 << 17
+"""Compressed batches with at most so much data are decompressed in one call."""
 REBUILT_AT_ONCE_BYTES: Final = 1 << 14
 RECORD_ERRORS_MAX: Final = 1000
 """The maximum of refused records in a response. Kafka lists all of them, sometimes a million."""
@@ -75,6 +81,42 @@ def takes_long(size: int, codec: int, config: LogConfig) -> bool:
     if config.target_codec not in (None, codec):
         return size > REBUILT_AT_ONCE_BYTES
     return size > (OPENED_AT_ONCE_BYTES if codec else WALKED_AT_ONCE_BYTES)
+
+
+def is_ordinary(batch: memoryview, header: BatchHeader, config: LogConfig, now_ms: int) -> bool:
+    """Whether a client's batch is valid and is stored as it is, if that is quick to see. Else it needs `prepare`."""
+    base, length, _, magic, crc, attributes, delta, base_ms, max_ms, producer_id, _, sequence, count = header
+    codec = attributes & ~records.TRANSACTIONAL
+    size = len(batch)
+    if not (
+        length + 12 == size <= config.max_message_bytes
+        and size <= WALKED_AT_ONCE_BYTES
+        and magic == 2
+        and base == 0
+        and 0 <= codec <= compression.ZSTD
+        and delta + 1 == count > 0
+        and (config.target_codec is None or config.target_codec == codec)
+        and not config.is_log_append_time
+        and (producer_id < 0 or sequence >= 0)
+        and records.crc32c(batch[ATTRIBUTES_AT:]) == crc
+    ):
+        return False
+    earliest, latest = now_ms - config.message_timestamp_before_max_ms, now_ms + config.message_timestamp_after_max_ms
+    if latest > INT64_MAX:
+        latest = INT64_MAX
+    if not codec:
+        found = walk(batch, HEADER_SIZE, 0, count, base_ms, earliest, latest, config.is_compact, True)
+    elif size <= SMALL_BYTES and (data := open_small(codec, batch[HEADER_SIZE:])) is not None:
+        length_max = config.max_decompressed_message_bytes
+        found = walk(data, 0, 0, count, base_ms, earliest, latest, config.is_compact, False, length_max)
+    else:
+        return False
+    return found[0] == SOUND and found[3] == max_ms
+
+
+def open_small(codec: int, payload: RecordBytes) -> bytes | None:
+    """The decompressed records of a batch; None if they are damaged, or have more than SMALL_BYTES."""
+    return compression.decompress_small(codec, payload, SMALL_BYTES)
 
 
 def stored_form(batch: Batch, view: memoryview, config: LogConfig, now_ms: int, *, at_once: bool) -> memoryview:

@@ -6,15 +6,14 @@ transaction (KIP-890), v13 names topics by id (KIP-516).
 
 A request with acks=0 has no response; if it fails, the connection is closed, so that its client learns of it.
 
-The most common form of the request is decoded and handled without an object for each of its parts (`read_small`).
+A request for one topic is decoded and handled without an object for each of its parts (`read_small`). Native code
+serves most requests before they get here (`network/produce_shortcut.py`).
 """
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable
-from functools import cache
-from typing import Final
+from typing import Any, Final
 
 from klamm.kproto import compression, errors, records
 from klamm.kproto.errors import KafkaError
@@ -37,9 +36,11 @@ Topic = ProduceResponse.TopicProduceResponse
 Requested = ProduceRequest.TopicProduceData.PartitionProduceData
 
 _ZSTD_SINCE: Final = 7
+_FLEXIBLE_SINCE: Final = 9
 _LEADERS_SINCE: Final = 10
 _ABORTABLE_SINCE: Final = 11
 _ADDS_SINCE: Final = 12
+_IDS_SINCE: Final = 13
 
 
 def handle(
@@ -96,8 +97,8 @@ def _in_steps(
         for data in partitions.values():
             result = Result(index=data.index, error_code=0, base_offset=-1)
             results.append(result)
-            waits = _append(broker, topic_id if version >= 13 else name, data, acks, now_ms, transaction, result)
-            if waits is not None:
+            appended = _append(broker, topic_id if version >= _IDS_SINCE else name, data, acks, now_ms, transaction)
+            if (waits := _settle(result, *appended, acks)) is not None:
                 if waiting is None:
                     waiting = _pending(broker, context, acks, topics)
                 waiting.add(result, *waits)
@@ -134,96 +135,131 @@ def _attributes(batches: records.RecordBytes | None) -> int:
     return batches[records.ATTRIBUTES_AT + 1]
 
 
-_HEAD: Final = struct.Struct(">BhiB").unpack_from  # length of the transactional id, acks, timeout, number of topics
-_PARTITION: Final = struct.Struct(">BiB").unpack_from  # number of partitions, index, first byte of the batch's length
-_ONE: Final = 2
-"""A compact array of one element."""
-_NO_TAGS: Final = bytes(3)
-"""The partition, the topic and the request have no tagged fields."""
+_HEAD: Final = struct.Struct(">BhiBB").unpack_from
+"""The length of the transactional id, acks, the timeout, the number of topics, and the length of a name."""
+_OLD_HEAD: Final = struct.Struct(">hhiih").unpack_from
+_PARTITION: Final = struct.Struct(">iBB").unpack_from  # the index, and two bytes that begin with the batch's length
+_OLD_PARTITION: Final = struct.Struct(">ii").unpack_from
+_RESULT: Final = struct.Struct(">i2xqqq6s").pack
+_RESULT_FORMS: Final = [(22, b"")] * 5 + [(30, b"")] * 3 + [(36, b"\0\0\0\0\xff\xff")] + [(33, b"\1")] * 5
+"""By version: how much of `_RESULT` it has, and the bytes for no record errors and no message."""
 
-
-Small = tuple[str | bytes, bytes, int, int, int, memoryview]
-"""Topic name or id, its bytes, partition, acks, timeout, batch."""
+Small = tuple[str | bytes, bytes, int, int, dict[int, memoryview]]
+"""The name or id of the topic, the bytes with which the response begins, acks, the timeout, and batches by index."""
+Outcome = Appended | Reply[Appended] | KafkaError
 
 
 def read_small(frame: memoryview, body_at: int, version: int) -> Small | None:
-    """A request of a flexible version, without a transaction, for one partition, that has a response; else None."""
-    if version < 9:
-        return None
-    by_id = version >= 13
+    """A valid request for one topic, without a transaction; else None."""
     try:
-        transactional, acks, timeout_ms, topics = _HEAD(frame, body_at)
-        if transactional or topics != _ONE or not (acks == -1 or acks == 1):
-            return None
-        at = body_at + 8
-        end = at + 16 if by_id else at + frame[at]
-        topic = bytes(frame[at if by_id else at + 1 : end])
-        name = topic if by_id else topic.decode()
-        partitions, index, low = _PARTITION(frame, end)
-        at, size, shift = end + 6, low & 0x7F, 7
-        while low > 127 and shift < 28:
-            low = frame[at]
-            size |= (low & 0x7F) << shift
-            at, shift = at + 1, shift + 7
+        small = _read_old(frame, body_at) if version < _FLEXIBLE_SINCE else _read_flexible(frame, body_at, version)
     except (struct.error, IndexError, UnicodeDecodeError):
         return None
-    end = at + size - 1
-    if partitions != _ONE or low > 127 or size < 2 or len(topic) > 126 or frame[end:] != _NO_TAGS:
+    if small is None or not -1 <= small[2] <= 1:
         return None
-    if size > records.HEADER_SIZE and frame[at + records.ATTRIBUTES_AT + 1] & records.TRANSACTIONAL:
+    for batch in small[4].values():
+        attributes = batch[records.ATTRIBUTES_AT + 1]
+        if attributes and (
+            attributes & records.TRANSACTIONAL
+            or (version < _ZSTD_SINCE and attributes & records.COMPRESSION_MASK == compression.ZSTD)
+        ):
+            return None
+    return small
+
+
+def _read_flexible(frame: memoryview, body_at: int, version: int) -> Small | None:
+    """Lengths of one byte are enough here, but for those of batches."""
+    transactional, acks, timeout_ms, topics, name_size = _HEAD(frame, body_at)
+    has_id = version >= _IDS_SINCE
+    if transactional or topics != 2 or not (has_id or 0 < name_size < 128):
         return None
-    return name, topic, index, acks, timeout_ms, frame[at:end]
+    at = body_at + (25 if has_id else 9 + name_size)
+    start = bytes(frame[body_at + 7 : at])
+    count = frame[at - 1] - 1
+    if not 0 < count < 127:
+        return None
+    batches = {}
+    for _ in range(count):
+        index, size, more = _PARTITION(frame, at)
+        if size < 128:
+            at += 5
+        elif more < 128:
+            at, size = at + 6, size - 128 + (more << 7)
+        elif frame[at + 6] < 128:
+            at, size = at + 7, size - 128 + (more - 128 << 7) + (frame[at + 6] << 14)
+        else:
+            return None
+        end = at + size - 1
+        if size <= records.HEADER_SIZE or frame[end] or index in batches:
+            return None
+        batches[index], at = frame[at:end], end + 1
+    if at + 2 != len(frame) or frame[at] or frame[at + 1]:  # neither the topic nor the request has tagged fields
+        return None
+    return start[1:17] if has_id else start[2:-1].decode(), start, acks, timeout_ms, batches
+
+
+def _read_old(frame: memoryview, body_at: int) -> Small | None:
+    transactional, acks, timeout_ms, topics, name_size = _OLD_HEAD(frame, body_at)
+    if transactional != -1 or topics != 1 or name_size < 0:
+        return None
+    at = body_at + 18 + name_size
+    start = bytes(frame[body_at + 8 : at])
+    batches = {}
+    for _ in range(int.from_bytes(start[-4:])):
+        index, size = _OLD_PARTITION(frame, at)
+        if size < records.HEADER_SIZE or index in batches:
+            return None
+        at += 8 + size
+        batches[index] = frame[at - size : at]
+    return (start[6:-4].decode(), start, acks, timeout_ms, batches) if batches and at == len(frame) else None
 
 
 def handle_small(
     broker: Broker, context: RequestContext, small: Small
 ) -> ProduceResponse | bytes | Reply[Message | None] | None:
     """Returns the same response as `handle`."""
-    topic, topic_bytes, index, acks, timeout_ms, batch = small
-    partition = None
-    try:
-        if isinstance(topic, str):
-            partition = broker.replicas.get(topic, index)
+    topic, encoded, acks, _, batches = small
+    version, now_ms = context.api_version, broker.kafka_clock.time_ms()
+    find: Any = broker.replicas.by_id if version >= _IDS_SINCE else broker.replicas.get
+    size, no_errors = _RESULT_FORMS[version]
+    outcomes: list[tuple[int, Partition | None, Outcome]] = []
+    is_done = True
+    for index, batch in batches.items():
+        partition: Any = None
+        try:
+            partition = find(topic, index)
+            outcome = partition.produce(batch, now_ms, acks, broker.runtime)
+        except KafkaError as error:
+            outcome = _without_frames(error)
+        outcomes.append((index, partition, outcome))
+        if type(outcome) is Appended and not must_wait(partition, outcome, acks):
+            encoded += _RESULT(index, outcome[0], outcome[2], outcome[3], no_errors)[:size]
         else:
-            partition = broker.replicas.by_id(topic, index)
-        appended = partition.produce(batch, broker.kafka_clock.time_ms(), acks, broker.runtime)
-    except KafkaError as error:
-        result = Result(index=index, error_code=0, base_offset=-1)
-        refuse(result, error, partition)
-        return _respond(acks, _one_topic(topic, result), broker, context)
-    if not isinstance(appended, Reply) and not must_wait(partition, appended, acks):
-        return _packer(len(topic_bytes), topic is topic_bytes)(topic_bytes, index, appended)
-    result = Result(index=index, error_code=0, base_offset=-1)
-    if not isinstance(appended, Reply):
-        accept(result, appended)
-    waiting = _pending(broker, context, acks, _one_topic(topic, result))
-    waiting.add(result, partition, appended)
-    return waiting.begin(broker.clock, timeout_ms)
+            is_done = False
+    if not is_done:
+        return _respond_to_small(broker, context, small, outcomes)
+    # The throttle time; flexible versions have no tagged fields before it and after it.
+    return encoded + (b"\0\0\0\0" if version < _FLEXIBLE_SINCE else b"\0\0\0\0\0\0") if acks else None
 
 
-def _one_topic(topic: str | bytes, result: Result) -> list[Topic]:
-    named = Topic(partition_responses=[result])
+def _respond_to_small(
+    broker: Broker, context: RequestContext, small: Small, outcomes: list[tuple[int, Partition | None, Outcome]]
+) -> ProduceResponse | Reply[Message | None] | None:
+    """The response has an error, or has to wait."""
+    topic, _, acks, timeout_ms, _ = small
+    named = Topic(partition_responses=[])
     if isinstance(topic, bytes):
         named.topic_id = topic
     else:
         named.name = topic
-    return [named]
-
-
-@cache
-def _packer(topic_bytes: int, by_id: bool) -> Callable[[bytes, int, Appended], bytes]:
-    """Encodes the response to an append to one partition of a topic whose name or id has that many bytes."""
-    # One topic, one partition, index, error code, three numbers, no record errors; then no message, the ends of
-    # partition and topic, throttle time, the end of the response.
-    if by_id:
-        pack = struct.Struct(">B16sBihqqqB8x").pack
-        return lambda topic, index, a: pack(
-            _ONE, topic, _ONE, index, 0, a.base_offset, a.log_append_time_ms, a.log_start_offset, 1
-        )
-    pack = struct.Struct(f">BB{topic_bytes}sBihqqqB8x").pack
-    return lambda topic, index, a: pack(
-        _ONE, topic_bytes + 1, topic, _ONE, index, 0, a.base_offset, a.log_append_time_ms, a.log_start_offset, 1
-    )
+    waiting: PendingProduce | None = None
+    for index, partition, outcome in outcomes:
+        result = Result(index=index, error_code=0, base_offset=-1)
+        named.partition_responses.append(result)
+        if (waits := _settle(result, partition, outcome, acks)) is not None:
+            waiting = waiting or _pending(broker, context, acks, [named])
+            waiting.add(result, *waits)
+    return _respond(acks, [named], broker, context) if waiting is None else waiting.begin(broker.clock, timeout_ms)
 
 
 def _append(
@@ -233,12 +269,8 @@ def _append(
     acks: int,
     now_ms: int,
     transaction: tuple[str, Operation] | None,
-    result: Result,
-) -> tuple[Partition, Appended | Reply[Appended]] | None:
-    """Append one partition's batches and fill in its result; returns what the response must wait for, if anything.
-
-    `transaction`: the transactional id and what its coordinator is asked for.
-    """
+) -> tuple[Partition | None, Outcome]:
+    """Append one partition's batches. `transaction`: the transactional id and what its coordinator is asked for."""
     partition = None
     try:
         replicas = broker.replicas
@@ -252,16 +284,30 @@ def _append(
             raise NotOneBatch("a partition without records")
         assert isinstance(requested.records, memoryview)  # a view of the frame, which may be written to
         if transaction is not None and _attributes(requested.records) & records.TRANSACTIONAL:
-            appended = broker.verification.produce(partition, *transaction, requested.records, acks)
-        else:
-            appended = partition.produce(requested.records, now_ms, acks, broker.runtime)
+            return partition, broker.verification.produce(partition, *transaction, requested.records, acks)
+        return partition, partition.produce(requested.records, now_ms, acks, broker.runtime)
     except KafkaError as error:
-        refuse(result, error, partition)
+        return partition, _without_frames(error)
+
+
+def _without_frames(error: KafkaError) -> KafkaError:
+    """Its tracebacks would keep the request in a reference cycle."""
+    error.__context__ = error.__cause__ = None
+    return error.with_traceback(None)
+
+
+def _settle(
+    result: Result, partition: Partition | None, outcome: Outcome, acks: int
+) -> tuple[Partition, Appended | Reply[Appended]] | None:
+    """Fill in the result of a partition; returns what the response must wait for, if anything."""
+    if isinstance(outcome, KafkaError):
+        refuse(result, outcome, partition)
         return None
-    if isinstance(appended, Reply):
-        return partition, appended
-    accept(result, appended)
-    return (partition, appended) if must_wait(partition, appended, acks) else None
+    assert partition is not None
+    if isinstance(outcome, Reply):
+        return partition, outcome
+    accept(result, outcome)
+    return (partition, outcome) if must_wait(partition, outcome, acks) else None
 
 
 def _pending(broker: Broker, context: RequestContext, acks: int, topics: list[Topic]) -> PendingProduce:

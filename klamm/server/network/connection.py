@@ -26,6 +26,7 @@ from klamm.system.stream import Stream
 
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock
+    from klamm.server.network.produce_shortcut import ProduceShortcut
     from klamm.server.network.responses import Encoded
     from klamm.server.network.routes import KnownHeader
 
@@ -35,6 +36,8 @@ MAX_IN_FLIGHT_BYTES: Final = 8 * 1024 * 1024
 """The limit of their size: a client with a long pipeline must not fill the memory while the disk is slow."""
 _PEER, _IN_FLIGHT, _MEMORY, _CLOSING, _ORDER, _MUTED = 1, 2, 4, 8, 16, 32
 """Reasons not to read."""
+_SHORT_READ_BYTES: Final = 8192
+"""The shortcut serves so many bytes in well under a millisecond."""
 _PRODUCE: Final = b"\0\0"
 _PIPELINED: Final = frozenset(key for key, row in ROWS.items() if row.is_pipelined)
 
@@ -125,7 +128,10 @@ class Connection(Stream):
         self.greeting: tuple[int, bytes] | None = None
         """Version and start of the ApiVersions request, which names the client's software (KIP-511)."""
         self.long_poll: LongPoll | None = None
+        self.shortcut: ProduceShortcut | None = None
+        """Gets each read event first, if no request is pending. The dispatcher sets it."""
         self._muted_until_ms = 0.0
+        self._scratch = hooks.scratch
         self._frames = FrameReader(hooks.scratch, hooks.request_size_max, hooks.spares)
         self._slots: deque[_Slot] = deque()
         self._postponed: list[RecordBytes] = []  # the frames after those of the slots: a large one, or small ones
@@ -156,21 +162,35 @@ class Connection(Stream):
 
     def buffer_updated(self, nbytes: int) -> None:
         self.active_s = self._now()
-        frames = self._frames
+        frames, hooks = self._frames, self._hooks
         error: Exception | None
         try:
-            is_first = True
-            for frame in frames.received(nbytes):
+            if (
+                self.shortcut is None
+                or self._slots
+                or self._postponed
+                or frames.is_large
+                or (nbytes > _SHORT_READ_BYTES and hooks.is_turn_over())
+            ):
+                received = frames.received(nbytes)
+            else:
+                end = frames.join(nbytes)
+                served = self.shortcut.serve(self._scratch, end, self._out)
+                if served == end:
+                    self._write()
+                    hooks.read_done()
+                    return
+                received = frames.split(served, end)
+            for frame in received:
                 size = len(frame) if frames.owned else 0
                 if (
                     self._postponed
                     or (self._slots and self._must_wait(frame))
-                    or (not is_first and self._hooks.is_turn_over())
+                    or (frame is not received[0] and hooks.is_turn_over())
                 ):
                     self._postpone(frame, size)
                 else:
                     self._serve(frame, size)
-                is_first = False
             error = self._error = frames.error
         except Exception as refused:
             error = refused
@@ -180,7 +200,7 @@ class Connection(Stream):
                 self.pause(_CLOSING)
             else:
                 self._fail(error)
-            self._hooks.read_done()
+            hooks.read_done()
             return
         if frames.is_large:
             self._hold(frames.buffer_bytes if frames.pending_bytes > SCRATCH_BYTES else 0, frames.missing_bytes)
@@ -188,7 +208,7 @@ class Connection(Stream):
             self._hold(0)
         if self._out:
             self._write()
-        self._hooks.read_done()
+        hooks.read_done()
 
     def eof_received(self) -> bool:
         self.has_eof = True
@@ -279,10 +299,15 @@ class Connection(Stream):
         """Refuse larger requests until the client is authenticated."""
         self._frames.size_max = min(size_max, self._hooks.request_size_max)
 
+    @property
+    def request_size_max(self) -> int:
+        return self._frames.size_max
+
     def authenticated(self, principal: str, *, is_token: bool = False) -> None:
         """The next requests are those of `principal`, who may have used a delegation token."""
         self.principal, self.is_token = principal, is_token
         self.known_headers.clear()  # they have the context of a request
+        self.shortcut = None
         self._frames.size_max = self._hooks.request_size_max
 
     def ignore(self) -> None:
@@ -297,7 +322,7 @@ class Connection(Stream):
 
     def _serve(self, frame: memoryview, size: int) -> None:
         """Serve a request. `size`: that of its own buffer; 0 for the shared one, which the next read event uses."""
-        if not self.is_open:
+        if self.transport is None or self.transport.is_closing():
             return
         response = self._hooks.serve(self, frame)
         if type(response) is list:
@@ -420,8 +445,11 @@ class Connection(Stream):
                 self.close()
 
     def _write(self) -> None:
-        out, self._out = self._out, []
-        if out:
+        out = self._out
+        if len(out) == 1 and self.transport is not None:
+            self.transport.write(out.pop())
+        elif out:
+            self._out = []
             self.send(out)
 
     def _fail(self, error: Exception) -> None:

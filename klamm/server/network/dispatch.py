@@ -6,6 +6,7 @@ from contextlib import suppress
 from types import GeneratorType
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm import native
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.frame import SCRATCH_BYTES, read_api, read_request_header, response_prefix
@@ -14,19 +15,17 @@ from klamm.kproto.schema import Message, RecordBytes
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scope, resumed
 from klamm.server.network.address_hint import LOOKUPS
+from klamm.server.network.admission import Admission
 from klamm.server.network.call import Call
 from klamm.server.network.error_responses import error_response
-from klamm.server.network.policies import NO_POLICIES
 from klamm.server.network.responses import encode_response
 from klamm.server.network.routes import KnownHeader, Route, find_route
-from klamm.server.security.authorizer import Authorization
 
 if TYPE_CHECKING:
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.network.address_hint import AddressHint
     from klamm.server.network.connection import Connection
-    from klamm.server.network.policies import Policies
     from klamm.server.network.reached_address import ReachedAddresses
     from klamm.server.network.responses import Encoded
     from klamm.server.network.routes import HandlerResult, SmallRequest
@@ -57,6 +56,7 @@ class Dispatcher:
         self._broker = broker
         self.listener_name = listener_name
         self._kind = kind
+        self._admission = Admission(broker, kind)
         self._steps = steps or Scope(broker.runtime.steps)
         self._reached, self._hint = reached, hint
         self._produces: dict[int, Reply[None]] = {}
@@ -135,32 +135,12 @@ class Dispatcher:
         call.request = request
         return self._steps.begin(call.serve(result))
 
-    def _policies(self, header: KnownHeader) -> Policies:
-        """Those that concern the requests with this header. They are selected again when the node's change."""
-        policies = self._broker.policies or NO_POLICIES
-        if header.node_policies is not policies:
-            header.node_policies = policies
-            header.policies = (policies if self._kind == apis.BROKER else policies._replace(faults=None)).of(
-                header.context
-            )
-        return header.policies
-
     def _allows(self, header: KnownHeader, small: SmallRequest | None) -> bool:
         """Whether the policies leave a request as it is. ACLs can only be checked here for one that names one topic."""
-        broker, (authorizer, quotas, faults, observers) = self._broker, self._policies(header)
-        if quotas is not None or faults is not None:
-            return False
-        for observer in observers:
-            if observer.wants(header.context):
-                return False
-        if authorizer is None or small is None:
-            return authorizer is None
-        decision = small[0], broker.metadata.image.offset
-        if header.allowed != decision:
-            if not Authorization(authorizer, broker, header.route, header.context).allows_topic(small[0]):
-                return False
-            header.allowed = decision
-        return True
+        policies = self._admission.undisturbed(header)
+        if policies is None or policies.authorizer is None:
+            return policies is not None
+        return small is not None and self._admission.allows_topic(header, small[0])
 
     def _route(self, key: int, frame: memoryview) -> tuple[Route, int]:
         """The route of a request, and the highest version that its client may use. Raises ProtocolError."""
@@ -203,12 +183,16 @@ class Dispatcher:
                 connection.long_poll.is_java = b"apache-kafka-java" in connection.greeting[1]
         count = self._broker.request_counts.of(key, version, client_id)
         header = connection.known_headers[key] = KnownHeader(route, context, count, bytes(frame[8:body_at]), body_at)
+        if key == apis.PRODUCE and native.IS_ON:
+            from klamm.server.network.produce_shortcut import ProduceShortcut
+
+            connection.shortcut = ProduceShortcut(self._broker, self._admission, header, connection.request_size_max)
         return header
 
     def _call(
         self, connection: Connection, header: KnownHeader, frame: memoryview, correlation_id: int
     ) -> Encoded | Reply[Encoded]:
-        call = Call(self._broker, header, self._policies(header), len(frame), correlation_id, connection)
+        call = Call(self._broker, header, self._admission.policies(header), len(frame), correlation_id, connection)
         body: RecordBytes = frame
         if len(frame) <= SCRATCH_BYTES:  # the buffer is used for the next frames; the log writes offsets into batches
             body = memoryview(bytearray(frame)) if header.route.is_pipelined else bytes(frame)

@@ -112,11 +112,14 @@ class KnownHeader:
     """A request header with its route and context. Requests that differ only in the correlation id share it.
 
     `data` is the header after that id, up to `body_at`. `policies` is the part of `node_policies` that concerns these
-    requests. `allowed` is the topic of the last small request that was authorized, and the offset of the metadata with
-    the ACLs.
+    requests. `allowed` has the topics for which small requests were authorized, by the ACLs at `allowed_offset` of the
+    metadata.
     """
 
-    __slots__ = ("allowed", "body_at", "context", "count", "data", "node_policies", "policies", "route", "version")
+    __slots__ = (
+        "allowed", "allowed_offset", "body_at", "context", "count", "data", "node_policies", "policies", "route",
+        "version",
+    )  # fmt: skip
 
     def __init__(self, route: Route, context: RequestContext, count: RequestCount, data: bytes, body_at: int) -> None:
         self.route = route
@@ -126,7 +129,8 @@ class KnownHeader:
         self.data = data
         self.body_at = body_at
         self.node_policies = self.policies = NO_POLICIES
-        self.allowed: tuple[str | bytes | None, int] | None = None
+        self.allowed: set[str | bytes | None] = set()
+        self.allowed_offset = -1
 
 
 _loaded: dict[tuple[int, int], Route] = {}

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -53,6 +53,10 @@ class ReplicaIndex:
         if partition is None:
             raise KafkaError(self._error(topic, index))
         return partition
+
+    def led(self, *, by_id: bool) -> Mapping[tuple[Any, int], Partition]:
+        """The partitions that this broker leads, by the name or id of the topic and the index. It follows changes."""
+        return self._led_by_id if by_id else self._led_by_name
 
     def leads(self, topic: str, index: int) -> bool:
         """Whether this broker leads a partition, and its log is open."""

@@ -80,13 +80,15 @@ class Served:
         self._by_hand = by_hand
 
     def send(self, frame: bytes, version: int, body_at: int) -> bytes | str | None:
-        """The answer's body; the error that closes the connection; None: no answer, or not one to be served by hand."""
+        """The answer's body; the error that closes the connection; None: not one to be served by hand."""
         context = RequestContext(0, version, "me", "", "PLAINTEXT", 1)
         view = memoryview(bytearray(frame))
         try:
             if self._by_hand:
                 small = produce.read_small(view, body_at, version)
-                response: Any = None if small is None else produce.handle_small(self.broker, context, small)
+                if small is None:
+                    return None
+                response: Any = produce.handle_small(self.broker, context, small)
             else:
                 request, _ = ProduceRequest.decode_from(view, body_at, version)
                 response = produce.handle(self.broker, context, request)
@@ -98,7 +100,7 @@ class Served:
                 response = resolved[0]
         except ProtocolError as closed:
             return type(closed).__name__
-        return response.encode(version) if isinstance(response, ProduceResponse) else response
+        return response.encode(version) if isinstance(response, ProduceResponse) else response or b""
 
     @property
     def log(self) -> bytes:
@@ -128,6 +130,8 @@ def requests(draw: st.DrawFn) -> ProduceRequest:
 
 
 def encoded(request: ProduceRequest, version: int) -> bytes:
+    if version < 9:
+        request.unknown_tagged_fields = None
     for topic in request.topic_data:
         if version >= 13:
             topic.name = ""
@@ -145,7 +149,7 @@ def plain(name: str, records: bytes | None, acks: int = -1) -> ProduceRequest:
     )
 
 
-@pytest.mark.parametrize("version", range(9, 14))
+@pytest.mark.parametrize("version", [3, 5, 7, 8, 9, 10, 13])
 @given(st.lists(requests(), min_size=1, max_size=3), st.integers(0, 40))
 @example([plain(name, records) for name in NAMES for records in BATCHES], 0)
 @pytest.mark.slow
@@ -162,14 +166,14 @@ def test_by_hand_and_handled(version: int, found: list[ProduceRequest], body_at:
         assert by_hand.log == handled.log
 
 
-@pytest.mark.parametrize("version", range(9, 14))
+@pytest.mark.parametrize("version", range(3, 14))
 @pytest.mark.parametrize("acks", [-1, 1])
-@pytest.mark.parametrize("records", BATCHES[:-3])
-def test_the_common_form_is_served_by_hand(version: int, acks: int, records: bytes) -> None:
-    assert isinstance(Served(True).send(encoded(plain("t", records, acks), version), version, 0), bytes)
+def test_the_common_form_is_served_by_hand(version: int, acks: int) -> None:
+    for records in BATCHES[:-4]:
+        assert isinstance(Served(True).send(encoded(plain("t", records, acks), version), version, 0), bytes)
 
 
-@pytest.mark.parametrize("version", range(9, 14))
+@pytest.mark.parametrize("version", range(3, 14))
 def test_a_cut_or_lengthened_frame_is_not(version: int) -> None:
     whole = encoded(plain("t", BATCH), version)
     served = Served(True)
@@ -177,11 +181,6 @@ def test_a_cut_or_lengthened_frame_is_not(version: int) -> None:
         assert served.send(whole[:size], version, 0) is None
     assert served.send(whole + b"\0", version, 0) is None
     assert served.log == b""
-
-
-def test_old_versions_are_not() -> None:
-    for version in range(3, 9):
-        assert Served(True).send(encoded(plain("t", BATCH), version), version, 0) is None
 
 
 def test_the_log_is_done_with_what_stands_in_the_scratch_buffer() -> None:

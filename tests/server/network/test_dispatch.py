@@ -28,7 +28,7 @@ class FakeConnection:
     def __init__(self) -> None:
         self.principal, self.is_encrypted, self.is_token = "User:ANONYMOUS", False, False
         self.known_headers: dict[int, KnownHeader] = {}
-        self.long_poll = None
+        self.long_poll, self.request_size_max = None, 1 << 20
         self.client_host, self.id, self.is_open = "192.0.2.7", 5, True
 
 
@@ -199,6 +199,7 @@ class TestOrderOfProduce:
         route = Route(ROWS[apis.PRODUCE], apis.PRODUCE, apis.BROKER)
         route.read_small, route.handle_small, route.handle = self.read_small, self.handle_small, self.handle
         monkeypatch.setattr(dispatch, "find_route", lambda key, kind: route)
+        monkeypatch.setattr(dispatch.native, "IS_ON", False)
         broker: Any = SimpleNamespace(
             clock=self.clock,
             runtime=Runtime(self.clock),

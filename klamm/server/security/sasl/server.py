@@ -113,9 +113,13 @@ class SaslServer:
         if client.state is _State.DONE:
             key = int.from_bytes(frame[:2], "big")
             if key != apis.SASL_HANDSHAKE or not self._may_repeat(client):
-                if client.expires_ms is not None and self._clock.monotonic_ms() > client.expires_ms:
+                if client.expires_ms is None:
+                    return self._serve(connection, frame)
+                if self._clock.monotonic_ms() > client.expires_ms:
                     raise ProtocolError("the client has not authenticated again in time")
-                return self._serve(connection, frame)
+                response = self._serve(connection, frame)
+                connection.shortcut = None  # it would serve requests after the end of the session
+                return response
             client.state, client.repeated_ms = _State.HANDSHAKE, self._clock.monotonic_ms()
         if client.state is _State.EXCHANGE:
             return self._continue(connection, client, bytes(frame))

@@ -2,7 +2,10 @@ from klamm.kproto.record_walk import Walked
 from klamm.kproto.schema import RecordBytes
 
 FORM: int
+HAS_FAST_CRC32C: int
 
+def crc32c(data: RecordBytes, value: int = 0, /) -> int: ...
+def serve_produce(shortcut: object, data: memoryview, size: int, now_ms: int, out: list[RecordBytes], /) -> int: ...
 def walk(
     data: RecordBytes,
     position: int,

@@ -3,27 +3,7 @@
  * `walk` is the native form of `walk_in_python` in record_walk.py, where its arguments and results are described; both
  * return the same for any bytes. Every read is bounded by the end of the buffer, also if the bytes change meanwhile.
  */
-#define PY_SSIZE_T_CLEAN
-#include <Python.h>
-#include <stdint.h>
-
-/* As in record_walk.py. */
-#define FORM 3
-enum { SOUND, OUT_OF_ORDER, WITHOUT_KEY, OUT_OF_TIME, BROKEN, OVERLONG, TOO_LONG };
-
-typedef struct {
-    const uint8_t *at, *end;
-} Reader;
-
-typedef struct {
-    int64_t index, count, base_timestamp, earliest, latest, length_max;
-    int needs_keys, has_exact_lengths;
-} Asked;
-
-typedef struct {
-    int verdict;
-    int64_t index, timestamp, offset_delta;
-} Found;
+#include "native.h"
 
 /* A number of at most `bits` bits in zigzag form. 1: read, 0: the buffer ends, -1: it has too many bytes. */
 static int read_long_number(Reader *reader, int bits, int64_t *number) {
@@ -79,7 +59,7 @@ static int skip_headers(Reader *reader) {
     return 1;
 }
 
-static Found walk_records(Reader *reader, const Asked *asked) {
+Found walk_records(Reader *reader, const Asked *asked) {
     Found found = {SOUND, asked->index, -1, -1};
     for (int64_t i = asked->index; i < asked->count; i++) {
         int64_t length, timestamp_delta, offset_delta, key, value;
@@ -121,9 +101,7 @@ static Found walk_records(Reader *reader, const Asked *asked) {
     return found;
 }
 
-#define GIL_BYTES 65536 /* from so many on other threads may run meanwhile */
-
-static PyObject *walk(PyObject *module, PyObject *const *arguments, Py_ssize_t given) {
+PyObject *native_walk(PyObject *Py_UNUSED(module), PyObject *const *arguments, Py_ssize_t given) {
     if (given != 9 && given != 10) {
         PyErr_Format(PyExc_TypeError, "walk takes 9 or 10 arguments (%zd given)", given);
         return NULL;
@@ -165,18 +143,4 @@ static PyObject *walk(PyObject *module, PyObject *const *arguments, Py_ssize_t g
             Py_CLEAR(result);
     }
     return result;
-}
-
-static PyMethodDef methods[] = {
-    {"walk", (PyCFunction)(void (*)(void))walk, METH_FASTCALL, NULL},
-    {NULL, NULL, 0, NULL},
-};
-
-static struct PyModuleDef module = {PyModuleDef_HEAD_INIT, "_record_walk", NULL, 0, methods, NULL, NULL, NULL, NULL};
-
-PyMODINIT_FUNC PyInit__record_walk(void) {
-    PyObject *made = PyModule_Create(&module);
-    if (made && PyModule_AddIntConstant(made, "FORM", FORM) < 0)
-        Py_CLEAR(made);
-    return made;
 }

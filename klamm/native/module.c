@@ -1,0 +1,17 @@
+/* The module `klamm.native._native`. `_native.pyi` has the signatures. */
+#include "native.h"
+
+#define FORM 4 /* as in __init__.py */
+#define FUNCTION(name) {#name, (PyCFunction)(void (*)(void))native_##name, METH_FASTCALL, NULL}
+
+static PyMethodDef methods[] = {FUNCTION(walk), FUNCTION(crc32c), FUNCTION(serve_produce), {NULL, NULL, 0, NULL}};
+
+static struct PyModuleDef module = {PyModuleDef_HEAD_INIT, "_native", NULL, 0, methods, NULL, NULL, NULL, NULL};
+
+PyMODINIT_FUNC PyInit__native(void) {
+    PyObject *made = PyModule_Create(&module);
+    if (made && (PyModule_AddIntConstant(made, "FORM", FORM) < 0 ||
+                 PyModule_AddIntConstant(made, "HAS_FAST_CRC32C", prepare_crc32c()) < 0))
+        Py_CLEAR(made);
+    return made;
+}

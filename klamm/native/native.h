@@ -1,0 +1,107 @@
+/* What the C files share. They use Python's stable ABI and no C library, so one wheel serves all versions of both. */
+#ifndef KLAMM_NATIVE_H
+#define KLAMM_NATIVE_H
+
+#define PY_SSIZE_T_CLEAN
+#include <Python.h>
+#include <stdint.h>
+
+#define GIL_BYTES 65536 /* from so many on other threads may run meanwhile */
+
+#ifndef _WIN32
+#pragma GCC visibility push(hidden)
+#endif
+
+/* The bytes that are not read yet. */
+typedef struct {
+    const uint8_t *at, *end;
+} Reader;
+
+/* record_walk.c; the names are those of kproto/record_walk.py. */
+enum { SOUND, OUT_OF_ORDER, WITHOUT_KEY, OUT_OF_TIME, BROKEN, OVERLONG, TOO_LONG };
+
+typedef struct {
+    int64_t index, count, base_timestamp, earliest, latest, length_max;
+    int needs_keys, has_exact_lengths;
+} Asked;
+
+typedef struct {
+    int verdict;
+    int64_t index, timestamp, offset_delta;
+} Found;
+
+Found walk_records(Reader *reader, const Asked *asked);
+PyObject *native_walk(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+
+/* crc32c.c. `prepare_crc32c` returns whether the processor has an instruction for it. */
+int prepare_crc32c(void);
+uint32_t crc32c(uint32_t value, const uint8_t *at, Py_ssize_t size);
+PyObject *native_crc32c(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+
+/* slots.c: direct access to the `__slots__` of klamm's classes. Each use in the source remembers where its slot is. */
+typedef struct {
+    const char *name;
+    PyTypeObject *type;
+    Py_ssize_t offset;
+} Slot;
+
+int find_slot(Slot *slot, PyTypeObject *type);
+PyObject *missing_slot(const Slot *slot);
+
+/* A borrowed reference. After an error it is None, so that a series of reads needs only one PyErr_Occurred. */
+static inline PyObject *read_slot(PyObject *object, Slot *slot) {
+    if (Py_TYPE(object) != slot->type && !find_slot(slot, Py_TYPE(object)))
+        return Py_None;
+    PyObject *value = *(PyObject **)((char *)object + slot->offset);
+    return value ? value : missing_slot(slot);
+}
+
+/* Does nothing for a `value` of NULL, which has set an error. */
+static inline void write_slot(PyObject *object, Slot *slot, PyObject *value) {
+    if (!value || (Py_TYPE(object) != slot->type && !find_slot(slot, Py_TYPE(object))))
+        return;
+    PyObject **place = (PyObject **)((char *)object + slot->offset), *former = *place;
+    Py_INCREF(value);
+    *place = value;
+    Py_XDECREF(former);
+}
+
+static inline void write_number(PyObject *object, Slot *slot, int64_t number) {
+    PyObject *value = PyLong_FromLongLong(number);
+    write_slot(object, slot, value);
+    Py_XDECREF(value);
+}
+
+#define SLOT(name) __extension__({ static Slot slot = {#name, NULL, 0}; &slot; })
+#define GET(object, name) read_slot(object, SLOT(name))
+#define NUMBER(object, name) ((int64_t)PyLong_AsLongLong(GET(object, name)))
+#define SET(object, name, value) write_slot(object, SLOT(name), value)
+#define SET_NUMBER(object, name, number) write_number(object, SLOT(name), number)
+/* The name of a method or attribute as a string of Python. */
+#define NAME(name) __extension__({ static PyObject *text; text ? text : (text = PyUnicode_InternFromString(#name)); })
+
+/* produce.c */
+PyObject *native_serve_produce(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+
+#ifndef _WIN32
+#pragma GCC visibility pop
+#endif
+
+/* Numbers of `size` bytes with a sign, in the byte order of Kafka. All platforms of the module have the other one. */
+static inline int64_t read_fixed(const uint8_t *at, int size) {
+    uint64_t value = 0;
+    __builtin_memcpy(&value, at, (size_t)size);
+    return (int64_t)__builtin_bswap64(value) >> (64 - 8 * size);
+}
+
+static inline uint8_t *write_fixed(uint8_t *at, int size, int64_t number) {
+    uint64_t value = __builtin_bswap64((uint64_t)number << (64 - 8 * size));
+    __builtin_memcpy(at, &value, (size_t)size);
+    return at + size;
+}
+
+#if __BYTE_ORDER__ != __ORDER_LITTLE_ENDIAN__
+#error "klamm's native part needs a little-endian processor"
+#endif
+
+#endif

@@ -1,0 +1,34 @@
+/* Finds the place of a slot in the objects of a class; `native.h` has the access. */
+#include "native.h"
+
+#include <structmember.h>
+
+static int is_same_text(const char *one, const char *other) {
+    while (*one && *one == *other)
+        one++, other++;
+    return *one == *other;
+}
+
+int find_slot(Slot *slot, PyTypeObject *type) {
+    for (PyTypeObject *each = type; each; each = PyType_GetSlot(each, Py_tp_base)) {
+        const PyMemberDef *member = PyType_GetSlot(each, Py_tp_members);
+        for (; member && member->name; member++) {
+            if (member->type == T_OBJECT_EX && is_same_text(member->name, slot->name)) {
+                PyObject *former = (PyObject *)slot->type;
+                Py_INCREF((PyObject *)type); /* no other class may get its address */
+                slot->type = type;
+                slot->offset = member->offset;
+                Py_XDECREF(former);
+                return 1;
+            }
+        }
+    }
+    missing_slot(slot);
+    return 0;
+}
+
+PyObject *missing_slot(const Slot *slot) {
+    if (!PyErr_Occurred())
+        PyErr_Format(PyExc_AttributeError, "klamm's native part finds no slot %s", slot->name);
+    return Py_None;
+}

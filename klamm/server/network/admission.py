@@ -1,0 +1,57 @@
+"""Decides which policies concern a request, and so whether it may take a shortcut."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from klamm.kproto import apis
+from klamm.server.network.policies import NO_POLICIES
+from klamm.server.security.authorizer import Authorization
+
+if TYPE_CHECKING:
+    from klamm.server.broker import Broker
+    from klamm.server.network.policies import Policies
+    from klamm.server.network.routes import KnownHeader
+
+_TOPICS_MAX: Final = 1000
+
+
+class Admission:
+    """For one kind of listener (`apis.BROKER` or `apis.CONTROLLER`). Decisions are kept in the `KnownHeader`."""
+
+    def __init__(self, broker: Broker, kind: int) -> None:
+        self._broker, self._kind = broker, kind
+
+    def policies(self, header: KnownHeader) -> Policies:
+        """Those that concern the requests with this header. They are selected again when the node's change."""
+        policies = self._broker.policies or NO_POLICIES
+        if header.node_policies is not policies:
+            header.node_policies, header.allowed_offset = policies, -1
+            if self._kind != apis.BROKER:
+                policies = policies._replace(faults=None)
+            header.policies = policies.of(header.context)
+        return header.policies
+
+    def undisturbed(self, header: KnownHeader) -> Policies | None:
+        """The policies of the next request; None if it meets a quota, a fault rule or an observer."""
+        policies = header.policies if header.node_policies is self._broker.policies else self.policies(header)
+        if policies.quotas is not None or policies.faults is not None:
+            return None
+        for observer in policies.observers:
+            if observer.wants(header.context):
+                return None
+        return policies
+
+    def allows_topic(self, header: KnownHeader, topic: str | bytes | None) -> bool:
+        """Whether the ACLs leave a request for this topic as it is. Call it after `undisturbed`."""
+        offset = self._broker.metadata.image.offset
+        if header.allowed_offset == offset and topic in header.allowed:
+            return True
+        authorizer = header.policies.authorizer
+        assert authorizer is not None
+        if not Authorization(authorizer, self._broker, header.route, header.context).allows_topic(topic):
+            return False
+        if header.allowed_offset != offset or len(header.allowed) >= _TOPICS_MAX:
+            header.allowed_offset, header.allowed = offset, set()
+        header.allowed.add(topic)
+        return True
