@@ -108,7 +108,8 @@ class Served:
         return bytes(log.read(0, 1 << 30, max_offset=log.log_end_offset).data)
 
 
-partitions = st.builds(AskedPartition, index=st.sampled_from([0, 0, 0, 1]), records=st.sampled_from(BATCHES))
+batches = st.sampled_from(range(len(BATCHES))).map(lambda at: BATCHES[at])
+partitions = st.builds(AskedPartition, index=st.sampled_from([0, 0, 0, 1]), records=batches)
 
 
 @st.composite
