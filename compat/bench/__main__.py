@@ -1,7 +1,6 @@
-"""`python -m compat.bench`: klamm and Kafka side by side, round by round, and the ratios of their medians.
+"""`python -m compat.bench`: klamm beside Kafka, kfake and the floor, round by round, and the ratios of their medians.
 
-Both run at the same time and take turns, A B, then B A, so that a slow moment of the machine meets both. Nothing counts
-before Kafka's JVM is warm.
+Nothing counts before Kafka's JVM is warm.
 """
 
 from __future__ import annotations
@@ -12,18 +11,18 @@ import json
 import os
 import platform
 import signal
+import subprocess
 import sys
 import time
-import traceback
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-import klamm
-from compat.bench import cluster, plot, protection, report
+from compat.bench import brokers, cluster, goals, growth, plot, protection, report
+from compat.bench.clients import Sends, sent_by
 from compat.bench.cluster_ready import ClusterReady
-from compat.bench.connections import Connections, ManyConnections
+from compat.bench.connections import Connections, IdleConnections
 from compat.bench.fetch import Fetch, FetchSealed, Read1, Read100
 from compat.bench.groups import GroupMemory, Groups
 from compat.bench.java_perf import JavaConsume, JavaLz4, JavaProduce, JavaTuned
@@ -33,9 +32,12 @@ from compat.bench.loaded_memory import LoadedMemory
 from compat.bench.log_scale import ManyPartitions, Recovery
 from compat.bench.measure import load_average
 from compat.bench.metadata import Metadata
+from compat.bench.metrics import SENDERS
+from compat.bench.other_rules import OtherRules
 from compat.bench.produce import (
     Append1,
     Append100,
+    ManyConnections,
     Produce1m,
     Produce16k,
     SyncedProduce,
@@ -43,169 +45,180 @@ from compat.bench.produce import (
     TinyPipelined,
     TinyProduce,
 )
-from compat.bench.rebalance import Rebalance
+from compat.bench.rebalance import Rebalance, Rebalance1000
+from compat.bench.run import Run, Servers, note
 from compat.bench.services import ServicesStart, WatchedProduce
 from compat.bench.share_groups import ShareGroups
-from compat.bench.side import FRESH, Side, loadgen
+from compat.bench.side import loadgen
 from compat.bench.sizes import FetchSizes, ProduceSizes
-from compat.bench.startup import Startup
-from compat.bench.subject import FULL, SHORT, WARM, Length, Subject
+from compat.bench.startup import Rest, Restart, Startup
+from compat.bench.subject import FULL, SHORT, TURN, Subject
 from compat.bench.transactions import ReadCommitted, Transactions
+from compat.harness.kafka_jars import ROOT
 
-SUBJECTS: tuple[Subject, ...] = (
-    ClusterReady(), Startup(), TinyProduce(), TinyPipelined(), Produce16k(), Produce1m(), Fetch(), FetchSealed(),
-    Rate(), BesideLarge(), EndToEnd(), JavaProduce(), JavaTuned(), JavaLz4(), JavaConsume(), LibrdkafkaProduce(),
-    LibrdkafkaConsume(), LoadedMemory(), Connections(), ManyConnections(), Rates(), Rebalance(), ShareGroups(),
-    Transactions(), ReadCommitted(), Groups(), GroupMemory(), ProduceSizes(), FetchSizes(), Metadata(),
-)  # fmt: skip
-LOG_SUBJECTS: tuple[Subject, ...] = (
-    Append1(), Append100(), SyncedProduce(), SyncedProduce32(), Read1(), Read100(), Recovery(), ManyPartitions(),
-)  # fmt: skip
-SERVICE_SUBJECTS: tuple[Subject, ...] = (ServicesStart(), WatchedProduce())
-"""Only with --only."""
-ALL: tuple[Subject, ...] = SUBJECTS + LOG_SUBJECTS + SERVICE_SUBJECTS
-# These bring Kafka's compiler through the paths that are measured.
-WARMERS: tuple[Subject, ...] = (
-    TinyProduce(), TinyPipelined(), Produce16k(), Produce1m(), Fetch(), Rate(), EndToEnd(), JavaTuned(), Connections()
-)  # fmt: skip
-WARM_ROUNDS = 3
+_STARTS = (ClusterReady(), Startup(), Rest())
+_SMALL = (OtherRules(), TinyProduce(), TinyPipelined(), ManyConnections())
+_CLIENTS = tuple(map(Sends, SENDERS))
+_CLIENTS_WITH_GOALS = tuple(
+    one for one in _CLIENTS if any(goal.metric == f"{one.sender.key}_cpu_us" for goal in goals.GOALS)
+)
+_LARGE = (Rebalance(), Rebalance1000(), Produce16k(), Produce1m(), Fetch())
+_ACLS = tuple(Sends(sender, has_acls=True) for sender in SENDERS if sender.is_also_with_acls)
+SETS: Mapping[str, tuple[Subject, ...]] = {
+    "table": (*_STARTS, *_SMALL, *_CLIENTS, *_LARGE, *_ACLS),
+    "goals": (*_STARTS, *_SMALL, *_CLIENTS_WITH_GOALS, *_LARGE),
+    "clients": _CLIENTS,
+    "acls": _ACLS,
+    "growth": growth.SUBJECTS,
+    "broker": (
+        Restart(), FetchSealed(), Rate(), BesideLarge(), EndToEnd(), JavaProduce(), JavaTuned(), JavaLz4(),
+        JavaConsume(), LibrdkafkaProduce(), LibrdkafkaConsume(), LoadedMemory(), Connections(), IdleConnections(),
+        Rates(), ShareGroups(), Transactions(), ReadCommitted(), Groups(), GroupMemory(), ProduceSizes(), FetchSizes(),
+        Metadata(),
+    ),
+    "log": (
+        Append1(), Append100(), SyncedProduce(), SyncedProduce32(), Read1(), Read100(), Recovery(), ManyPartitions(),
+    ),
+    "http": (ServicesStart(), WatchedProduce()),
+}  # fmt: skip
+"""Names for several subjects."""
+SUBJECTS: Mapping[str, Subject] = {subject.name: subject for some in SETS.values() for subject in some}
+_WARM_S, _WARM_SUBJECT_S = 6.0, 8.0
+"""Kafka gets each of the general loads for this long, and then each subject for at most that long."""
 
-Samples = dict[str, dict[str, list[float]]]
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog="python -m compat.bench", description=__doc__)
+    add = parser.add_argument
+    add("--only", metavar="NAMES", help=f"sets ({', '.join(SETS)}; default: table) or subjects ({', '.join(SUBJECTS)})")
+    add("--sides", "--side", metavar="NAMES", help=f"some of {', '.join(brokers.NAMES)} (default: all)")
+    add("--before", metavar="DIR", type=Path, help="another checkout of klamm, for the sides 'before'")
+    add("--busy", action="store_true", help="measure beside two busy processes")
+    add("--rounds", type=int, help="rounds of every subject (default: 5; with --short: 3)")
+    add("--short", action="store_true", help="a look, not a measurement: shorter rounds, less warming")
+    add("--cluster", action="store_true", help=f"clusters of three nodes, with the subjects {', '.join(cluster.NAMES)}")
+    add("--log", dest="only", action="store_const", const="log", help="the same as --only log")
+    add("--protection", choices=protection.KINDS, help="over TLS, or with 1,000 ACLs")
+    add("--json", metavar="FILE", type=Path, help="write the figures there, too, and a plot of them beside it (.svg)")
+    return parser
 
 
 def parse(arguments: Sequence[str]) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="python -m compat.bench", description=__doc__)
-    parser.add_argument("--rounds", type=int, help="rounds of every subject (default: 5; with --short: 3)")
-    parser.add_argument("--short", action="store_true", help="a look, not a measurement: 1 second each, less warming")
-    parser.add_argument("--cluster", action="store_true", help="clusters of three nodes, in place of the usual table")
-    parser.add_argument("--side", choices=cluster.SIDES, help="with --cluster: this one alone")
-    parser.add_argument("--log", action="store_true", help="what logs cost as they grow, in place of the usual table")
-    parser.add_argument("--protection", choices=protection.KINDS, help="over TLS, or with 1,000 ACLs")
-    names = ",".join(subject.name for subject in ALL)
-    parser.add_argument("--only", metavar="NAMES", help=f"of {names}")
-    parser.add_argument(
-        "--json", metavar="FILE", type=Path, help="write the figures there, too, and a plot of them beside it (.svg)"
-    )
+    parser = _parser()
     options = parser.parse_args(arguments)
+
+    def chosen(text: str, known: Sequence[str], what: str) -> list[str]:
+        if unknown := [name for name in text.split(",") if name not in known]:
+            parser.error(f"no {what} is called {', '.join(map(repr, unknown))}; choose from {', '.join(known)}")
+        return text.split(",")
+
+    if options.rounds is not None and options.rounds < 1:
+        parser.error("--rounds must be at least 1")
+    if options.before and not (options.before / "klamm/__main__.py").is_file():
+        parser.error(f"--before: {options.before} is not a checkout of klamm")
+    if options.json and not options.json.resolve().parent.is_dir():
+        parser.error(f"--json: the directory {options.json.parent} does not exist")
+    if options.cluster and (options.before or options.protection):
+        parser.error("--cluster cannot be combined with --before or --protection")
     options.rounds = options.rounds or (3 if options.short else 5)
+    options.makers = brokers.makers(options.before and options.before.resolve())
+    sides = list(cluster.SIDES if options.cluster else options.makers)
+    if options.protection:
+        sides = [name for name in sides if name in Subject.sides]
+    options.sides = chosen(options.sides, sides, "side") if options.sides else sides
     options.length = SHORT if options.short else FULL
     if options.cluster:
-        options.subjects = options.only.split(",") if options.only else list(cluster.NAMES)
-        if unknown := set(options.subjects) - set(cluster.NAMES):
-            parser.error(f"no subject is called {', '.join(sorted(unknown))}; known are {', '.join(cluster.NAMES)}")
+        options.subjects = chosen(options.only, cluster.NAMES, "subject") if options.only else cluster.NAMES
         return options
-    subjects = {subject.name: subject for subject in ALL}
-    usual = LOG_SUBJECTS if options.log else SUBJECTS
-    wanted = options.only.split(",") if options.only else [subject.name for subject in usual]
-    unknown = set(wanted) - set(subjects)
-    if unknown:
-        parser.error(f"no subject is called {', '.join(sorted(unknown))}")
-    options.subjects = [subject for name, subject in subjects.items() if name in wanted]
+    names = chosen(options.only or "table", [*SETS, *SUBJECTS], "subject")
+    wanted = {subject.name for name in names for subject in SETS.get(name) or [SUBJECTS[name]]}
+    options.subjects = [one for one in SUBJECTS.values() if one.name in wanted and set(one.sides) & set(options.sides)]
+    if not options.subjects:
+        parser.error(f"{options.only or 'table'} measures none of the sides {', '.join(options.sides)}")
+    if all(subject in SETS["table"] for subject in options.subjects):
+        options.length = TURN
     return options
 
 
-def warm(sides: Sequence[Side], subjects: Sequence[Subject], rounds: int, length: Length) -> None:
-    """Put the load on Kafka until its JVM has compiled; klamm gets the same, for its memory's sake."""
-    names = {subject.name for subject in subjects if not subject.warms_itself} - {
-        "group-memory",
-        "cluster",
-        "startup",
-        "metadata",
-        "recovery",
-        "partitions",
-    }
-    for subject in WARMERS if names else ():
-        if sides[0].has_tls and subject.name == Connections.name:  # the load generator opens these without TLS
-            continue
-        note(f"warming: {subject.name}")
-        for side in sides:
-            subject.prepare(side, length)
-            for _ in range(rounds):
-                subject.measure(side, length)
-            subject.clean(side)
+def commit(tree: Path) -> str:
+    """With a + if the server has changes that are not committed."""
+
+    def git(*arguments: str) -> str:
+        return subprocess.run(["git", *arguments], cwd=tree, capture_output=True, text=True, check=False).stdout.strip()
+
+    return (git("rev-parse", "--short=8", "HEAD") or "unknown") + ("+" if git("status", "-s", "klamm") else "")
 
 
-def run(subject: Subject, sides: Sequence[Side], rounds: int, length: Length, samples: Samples) -> None:
-    """All rounds of one subject; the sides take turns in being first."""
-    for side in sides:
-        subject.prepare(side, length)
-    if subject.warms_itself:
-        for side in sides:
-            subject.measure(side, length)
-    for number in range(rounds):
-        for side in sides if number % 2 == 0 else reversed(sides):
-            for key, value in subject.measure(side, length).items():
-                samples.setdefault(key, {}).setdefault(side.name, []).append(value)
-    for side in sides:
-        subject.clean(side)
-
-
-def note(what: str) -> None:
-    print(f"{time.strftime('%H:%M:%S')} load {load_average():.1f}  {what}", file=sys.stderr, flush=True)
+def _one_node(options: argparse.Namespace, run: Run) -> dict[str, Any]:
+    """Measure the subjects. Returns what else the run has seen."""
+    sent, native = {}, {}
+    with ExitStack() as running:
+        servers = Servers(options.makers, loadgen(), running, _WARM_S / (4 if options.short else 1))
+        for subject in options.subjects:
+            note(subject.name)
+            sides = []
+            for name in (name for name in options.sides if name in subject.sides):
+                with run.attempt(f"{subject.name} {name}"):
+                    sides.append(servers.side(name, subject, options.protection))
+            run.measure(subject, sides)
+            if isinstance(subject, Sends) and not subject.protection and sides:
+                with run.attempt(f"{subject.name} through the proxy"):
+                    sent[subject.sender.key] = sent_by(subject.sender, sides[0])
+        for (name, _), side in servers.started.items():
+            if isinstance(side.target, brokers.Klamm):
+                with run.attempt(f"native modules of {name}"):
+                    native[name] = side.target.native_modules()
+    return {"sent": sent, "native_modules": native}
 
 
 def bench(options: argparse.Namespace) -> dict[str, Any]:
     """Everything that was asked for; the report."""
-    samples: Samples = {}
-    loads: dict[str, tuple[float, float]] = {}
-    failed: dict[str, str] = {}
-    began = time.strftime("%Y-%m-%d %H:%M:%S")
-    compileall.compile_dir(str(Path(klamm.__file__).parent), quiet=1)  # as pip does when it installs
-    program = loadgen()
-    if options.cluster:
-        sides_wanted = (options.side,) if options.side else cluster.SIDES
-        samples, failed = cluster.bench(
-            options.subjects, options.rounds, options.length, program, run, note, sides_wanted
-        )
-        return _report(options, began, loads, failed, samples)
-    with ExitStack() as running:
-        sides = []
-        for make in FRESH.values():
-            target = make()
-            running.callback(target.remove)
-            tls_port = protection.protect(target, options.protection) if options.protection else None
-            target.start()
-            sides.append(Side(target, program, tls_port))
-            if options.protection == protection.ACLS:
-                protection.add_acls(sides[-1])
-        warm(sides, options.subjects, 1 if options.short else WARM_ROUNDS, SHORT if options.short else WARM)
-        for subject in options.subjects:
-            note(subject.name)
-            before = load_average()
-            try:
-                run(subject, sides, options.rounds, options.length, samples)
-            except Exception as error:  # The figures of the others are worth having.
-                traceback.print_exc()
-                failed[subject.name] = str(error)
-            loads[subject.name] = before, load_average()
-    return _report(options, began, loads, failed, samples)
-
-
-def _report(options: argparse.Namespace, began: str, loads: dict[str, tuple[float, float]], failed: dict[str, str],
-            samples: Samples) -> dict[str, Any]:  # fmt: skip
-    return {
-        "began": began,
+    for tree in filter(None, (ROOT, options.before)):
+        compileall.compile_dir(tree / "klamm", quiet=1)  # as pip does when it installs
+    began = time.monotonic()
+    result: dict[str, Any] = {
+        "date": time.strftime("%Y-%m-%d"),
+        "commit": commit(ROOT),
+        **({"before": commit(options.before)} if options.before else {}),
         "machine": {"cores": os.cpu_count(), "python": platform.python_version(), "system": platform.system()},
+        "load_before": round(load_average(), 1),
         "rounds": options.rounds,
         "seconds": options.length.seconds,
-        "load_average_before_and_after": loads,
-        "failed": failed,
-        "rows": report.rows(samples),
-        "samples": samples,
     }
+    warm_s = 0 if options.cluster else _WARM_SUBJECT_S / (4 if options.short else 1)
+    run = Run(options.rounds, options.length, warm_s, 2 if options.busy else 0)
+    if options.cluster:
+        cluster.bench(run, options.subjects, options.length, loadgen(), options.sides)
+    else:
+        result |= _one_node(options, run)
+    result["minutes"] = round((time.monotonic() - began) / 60, 1)
+    return result | {"failed": run.failed, "rows": report.rows(run.samples), "samples": run.samples}
+
+
+def lines(result: Mapping[str, Any]) -> Iterator[str]:
+    yield report.table(result["rows"]) + "\n"
+    for key, sent in result.get("sent", {}).items():
+        yield f"{key} sends Produce {report.form(sent)}"
+    for name, modules in result.get("native_modules", {}).items():
+        if not name.startswith("pure"):
+            yield f"{name} has loaded {', '.join(modules) or 'NO NATIVE MODULE'}"
+    columns = {name: (goals.medians(result["rows"]), name) for name in brokers.ON_DISK}
+    for title, some in (("klamm to Kafka", goals.GOALS), ("CPU for ten times as many", goals.GROWTH_GOALS)):
+        if table := "\n".join(goals.table(title, some, columns)):
+            yield "\n" + table
+    for what, error in result["failed"].items():
+        yield f"failed: {what}: {error.splitlines()[0]}"
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     options = parse(sys.argv[1:] if arguments is None else arguments)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # the brokers end with us
-    found = bench(options)
-    print(report.table(found["rows"]))
+    result = bench(options)
+    print("\n".join(lines(result)))
     if options.json:
-        options.json.write_text(json.dumps(found, indent=1) + "\n")
-        options.json.with_suffix(".svg").write_text(plot.svg(found["rows"]))
-    if found["failed"]:
-        print(f"failed: {'; '.join(found['failed'])}", file=sys.stderr)
-    return 1 if found["failed"] else 0
+        options.json.write_text(json.dumps(result, indent=1) + "\n")
+        options.json.with_suffix(".svg").write_text(plot.svg(result["rows"]))
+    return 1 if result["failed"] else 0
 
 
 if __name__ == "__main__":

@@ -7,17 +7,16 @@ the other, since 30,000 replicas of one side would be in the figures of the othe
 from __future__ import annotations
 
 import time
-import traceback
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
 
 from compat.bench.cluster_scale import scale
 from compat.bench.cluster_side import ClusterSide, fresh_cluster
 from compat.bench.failover import ControllerKilled, ControllerStopped, LeaderKilled, LeaderStopped
 from compat.bench.metrics import CLUSTER_SIZES
 from compat.bench.replicated import ReplicatedJava, ReplicatedLibrdkafka, ReplicatedRate
+from compat.bench.run import Run, note
 from compat.bench.subject import SHORT, WARM, Length, Subject
 from compat.bench.transactions import ReplicatedTransactions
 
@@ -31,15 +30,8 @@ WARM_ROUNDS = 2
 SCALES = tuple(f"cluster-{size}" for size in CLUSTER_SIZES)
 NAMES = (*(subject.name for subject in SUBJECTS), *SCALES)
 
-Samples = dict[str, dict[str, list[float]]]
-Run = Callable[[Subject, Sequence[ClusterSide], int, Length, Samples], None]
 
-
-def bench(wanted: Sequence[str], rounds: int, length: Length, loadgen: Path, run: Run, note: Callable[[str], None],
-          sides: Sequence[str] = SIDES) -> tuple[Samples, dict[str, str]]:  # fmt: skip
-    """Metric key -> side -> samples, and what failed, by name. The sides take turns."""
-    samples: Samples = {}
-    failed: dict[str, str] = {}
+def bench(run: Run, wanted: Sequence[str], length: Length, loadgen: Path, sides: Sequence[str]) -> None:
     subjects = [subject for subject in SUBJECTS if subject.name in wanted]
     if subjects:
         with ExitStack() as running:
@@ -49,27 +41,19 @@ def bench(wanted: Sequence[str], rounds: int, length: Length, loadgen: Path, run
                 running.callback(cluster.remove)
                 cluster.start()
                 started.append(ClusterSide(cluster, loadgen))
-            _warm(started, SHORT if length is SHORT else WARM, note)
+            _warm(started, SHORT if length is SHORT else WARM)
             for subject in subjects:
                 note(subject.name)
-                try:
-                    run(subject, started, rounds, length, samples)
-                except Exception as error:  # The figures of the others are worth having.
-                    traceback.print_exc()
-                    failed[subject.name] = str(error)
+                run.measure(subject, started)
     for size, scale_name in zip(CLUSTER_SIZES, SCALES, strict=True):
         for name in sides if scale_name in wanted else ():
             note(f"{scale_name} {name}")
-            try:
+            with run.attempt(f"{scale_name} {name}"):
                 for key, value in scale(name, size, loadgen).items():
-                    samples.setdefault(key, {}).setdefault(name, []).append(value)
-            except Exception as error:
-                traceback.print_exc()
-                failed[f"{scale_name} {name}"] = str(error)
-    return samples, failed
+                    run.samples.setdefault(key, {})[name] = [value]
 
 
-def _warm(sides: Sequence[ClusterSide], length: Length, note: Callable[[str], Any]) -> None:
+def _warm(sides: Sequence[ClusterSide], length: Length) -> None:
     for subject in WARMERS:
         note(f"warming: {subject.name}")
         for side in sides:

@@ -1,39 +1,36 @@
-"""How long a test waits for `klamm.testing.Cluster`."""
+"""How long a test waits for `klamm.testing.Cluster`: the first one of a process with its imports, and a further one."""
 
 from __future__ import annotations
 
+import json
 import subprocess
-import sys
-import time
 
-from compat.bench.side import Side
+from compat.bench.brokers import ON_DISK, Klamm
+from compat.bench.side import RUN_TIMEOUT_S, Side
 from compat.bench.subject import Figures, Length, Subject
-from klamm.testing import Cluster
 
-_FIRST = """
+_PROGRAM = """
 import time
-begin = time.perf_counter()
+began, used = time.perf_counter(), time.process_time()
 from klamm.testing import Cluster
 with Cluster():
-    print((time.perf_counter() - begin) * 1e3)
+    first, cpu = time.perf_counter() - began, time.process_time() - used
+began = time.perf_counter()
+with Cluster():
+    print([first, cpu, time.perf_counter() - began])
 """
 
 
 class ClusterReady(Subject):
-    """Kafka has nothing like it: only klamm is measured."""
-
     name = "cluster"
-
-    def prepare(self, side: Side, length: Length) -> None:
-        if side.name == "klamm":
-            self.measure(side, length)
+    sides = ON_DISK
+    has_own_brokers = warms_itself = True
 
     def measure(self, side: Side, length: Length) -> Figures:
-        if side.name != "klamm":
-            return {}
-        begin = time.perf_counter()
-        cluster = Cluster().start()
-        taken_ms = (time.perf_counter() - begin) * 1e3
-        cluster.stop()
-        first_ms = float(subprocess.check_output([sys.executable, "-c", _FIRST]))
-        return {"cluster_ready_ms": taken_ms, "cluster_first_ms": first_ms}
+        klamm = side.target
+        assert isinstance(klamm, Klamm)
+        command = [klamm.python, "-c", _PROGRAM]
+        first, cpu, further = json.loads(
+            subprocess.check_output(command, cwd=klamm.tree, env=klamm.environment, timeout=RUN_TIMEOUT_S)
+        )
+        return {"cluster_first_ms": first * 1e3, "cluster_first_cpu_ms": cpu * 1e3, "cluster_ready_ms": further * 1e3}

@@ -8,8 +8,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, cast
 
+from compat.bench.brokers import KAFKA_HEAP, KAFKA_JVM, OVERRIDES
 from compat.bench.measure import cpu_s, memory
-from compat.bench.side import KAFKA_HEAP, KAFKA_JVM, OVERRIDES, Side
+from compat.bench.side import Side
 from compat.chaos.load import SETTINGS
 from compat.harness.cluster import ClusterTarget
 from compat.harness.cluster_view import View, view

@@ -17,7 +17,7 @@ class Fetch(Subject):
     def prepare(self, side: Side, length: Length) -> None:
         topic = side.state[self.name] = side.create(self.partitions, **self.config)
         partitions = ("-partitions", self.partitions)
-        # The same data on both sides, however fast they write: 8 runs of 40 MB.
+        # About the same data on all sides, however fast they write.
         written = 0
         while written < 320_000_000:
             written += side.load("produce", "-topic", topic, *partitions, *_BATCHES, seconds=0.25)["bytes"]
@@ -30,6 +30,7 @@ class Fetch(Subject):
 
     def clean(self, side: Side) -> None:
         side.delete(side.state[self.name])
+        side.await_deleted(side.state[self.name])
 
 
 class FetchSealed(Fetch):

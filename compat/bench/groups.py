@@ -11,7 +11,7 @@ import subprocess
 from typing import Final
 
 from compat.bench.measure import memory
-from compat.bench.side import FRESH, Side
+from compat.bench.side import Side
 from compat.bench.subject import Figures, Length, Subject
 from compat.harness.kafka_jars import program
 
@@ -57,12 +57,13 @@ class GroupMemory(Subject):
     """
 
     name = "group-memory"
+    has_own_brokers = True
 
     def measure(self, side: Side, length: Length) -> Figures:
         return {f"group_memory_{kind}_mb": self._grown_mb(side, kind) for kind in KINDS}
 
     def _grown_mb(self, side: Side, kind: str) -> float:
-        with FRESH[side.name]() as target:
+        with side.make() as target:
             fresh = side.beside(target)
             options = ("-kind", kind, "-topic", fresh.create(), "-conns", _CONNECTIONS)
             with fresh.held("groups", *options, "-total", _FIRST_GROUPS):

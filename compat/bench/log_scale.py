@@ -10,7 +10,7 @@ import time
 
 from compat.bench.measure import memory, open_files
 from compat.bench.metrics import PARTITION_COUNTS, RECOVERY_MB
-from compat.bench.side import FRESH, Side
+from compat.bench.side import Side
 from compat.bench.subject import Figures, Length, Subject
 
 LOGS = 2
@@ -21,7 +21,7 @@ _TOPIC = "scale"
 
 def _beside(side: Side) -> Side:
     """A broker of its own, started."""
-    target = FRESH[side.name]()
+    target = side.make()
     target.start()
     return side.beside(target)
 
@@ -30,6 +30,7 @@ class Recovery(Subject):
     """SIGKILL, start, and all the data is checked before it is served. The data is in the page cache."""
 
     name = "recovery"
+    has_own_brokers = True
 
     def prepare(self, side: Side, length: Length) -> None:
         for mb in RECOVERY_MB:
@@ -64,6 +65,7 @@ class ManyPartitions(Subject):
     """Start after a clean stop with many partitions that hold a little each; what they cost at rest."""
 
     name = "partitions"
+    has_own_brokers = True
 
     def prepare(self, side: Side, length: Length) -> None:
         for count in PARTITION_COUNTS:

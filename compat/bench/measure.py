@@ -4,17 +4,30 @@ from __future__ import annotations
 
 import os
 import statistics
+import time
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 
 def cpu_s(pid: int) -> float:
-    """User and system time of all threads of a process since its start; /proc counts in ticks of 10 ms."""
-    # The command's name, in parentheses, may hold spaces.
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    user, system = int(fields[11]), int(fields[12])
-    return (user + system) / os.sysconf("SC_CLK_TCK")
+    """CPU time of a process since its start, counted in ns.
+
+    This is the sum of /proc/PID/task/*/schedstat, and of the threads that have ended, which /proc forgets.
+    """
+    # The id that clock_getcpuclockid(3) returns; Python has that function only for its own threads.
+    return time.clock_gettime(~pid << 3 | 2)
+
+
+def compiler_cpu_s(pid: int) -> float:
+    """The part of `cpu_s` that the compiler threads of a JVM have used."""
+    used_ns = 0
+    for task in Path(f"/proc/{pid}/task").iterdir():
+        with suppress(FileNotFoundError, ProcessLookupError):  # another thread, which has just ended
+            if "CompilerThre" in (task / "comm").read_text():
+                used_ns += int((task / "schedstat").read_text().split()[0])
+    return used_ns / 1e9
 
 
 @dataclass(frozen=True)

@@ -13,7 +13,7 @@ import time
 
 from confluent_kafka.cimpl import NewPartitions
 
-from compat.bench.side import FRESH, Side
+from compat.bench.side import Side
 from compat.bench.subject import Figures, Length, Subject
 
 TOPICS, PARTITIONS = 10, 1000
@@ -28,9 +28,10 @@ class Metadata(Subject):
     """Runs on brokers of its own, so that 10,000 partitions are in nobody else's figures."""
 
     name = "metadata"
+    has_own_brokers = True
 
     def prepare(self, side: Side, length: Length) -> None:
-        target = FRESH[side.name]()
+        target = side.make()
         target.start()
         wide = side.state[self.name] = side.beside(target)
         wide.state["partitions"] = PARTITIONS

@@ -36,6 +36,50 @@ SIZES: tuple[tuple[int, int], ...] = tuple(
 CLUSTER_SIZES: tuple[int, ...] = (100, 1000, 10_000)
 
 
+class Sender(NamedTuple):
+    """A client library that sends one record at a time, with its defaults but for `settings` (senders/)."""
+
+    key: str
+    label: str
+    library: str
+    settings: tuple[str, ...] = ()
+    partitions: int = 1
+    is_also_with_acls: bool = False
+
+
+_IDEMPOTENT = ("enable_idempotence=true",)
+SENDERS: tuple[Sender, ...] = (
+    # The fastest comes first: it warms Kafka up for the others.
+    Sender("franz_go", "franz-go", "franz-go", is_also_with_acls=True),
+    Sender("franz_go_12", "franz-go, 12 partitions", "franz-go", partitions=12),
+    Sender("java", "Java", "java", is_also_with_acls=True),
+    Sender("java_12", "Java, 12 partitions", "java", partitions=12),
+    Sender("librdkafka", "librdkafka", "librdkafka", is_also_with_acls=True),
+    Sender("librdkafka_lz4", "librdkafka with lz4", "librdkafka", ('compression.type="lz4"',)),
+    Sender("kafka_python", "kafka-python", "kafka-python", is_also_with_acls=True),
+    Sender("kafka_python_old", "kafka-python as for Kafka 0.11", "kafka-python", ("api_version=[0,11]",)),
+    Sender("aiokafka", "aiokafka", "aiokafka", is_also_with_acls=True),
+    Sender("aiokafka_idempotent", "aiokafka, idempotent", "aiokafka", _IDEMPOTENT),
+    Sender("aiokafka_12", "aiokafka, idempotent, 12 partitions", "aiokafka", _IDEMPOTENT, partitions=12),
+    Sender("round_trip", "librdkafka: produce, fetch and commit", "round-trip"),
+)
+
+GROWTH_SIZES: tuple[int, ...] = (100, 1000, 10_000)
+GROWTH: dict[str, str] = {
+    "connections": "connections: each is opened, sends 10 requests with one record and is closed",
+    "partitions": "partitions: each is created, gets 10 requests with one record and is read",
+    "classic": "members of a classic group: they join, rebalance five times and leave",
+    "consumer": "members of a consumer group: they join, get a partition each, send 10 heartbeats and leave",
+}
+
+
+def _senders() -> Iterator[Metric]:
+    for sender in SENDERS:
+        yield _less(f"{sender.key}_cpu_us", f"broker CPU of a step, {sender.label}", "us")
+        if sender.is_also_with_acls:
+            yield _less(f"{sender.key}_acls_cpu_us", "  with ACLs", "us")
+
+
 def _transactions(prefix: str, where: str) -> Iterator[Metric]:
     for count in (1, 10):
         partitions = "1 partition" if count == 1 else f"{count} partitions"
@@ -70,7 +114,13 @@ def _services() -> Iterator[Metric]:
 
 
 METRICS: tuple[Metric, ...] = (
+    *_senders(),
+    _less("no_rules_cpu_us", "broker CPU of produce 1 x 100 B, 32 connections, without rules", "us/req"),
+    _less("other_rules_cpu_us", "  with a quota and a fault rule for another client", "us/req"),
     _less("start_fresh_s", "start to first response, empty directory", "s"),
+    _less("start_acknowledged_s", "start to first acknowledged record", "s"),
+    _less("start_group_s", "start to first record of a new group", "s"),
+    _less("group_resident_mb", "resident memory after that", "MB"),
     _less("start_again_s", "start to first response, existing directory", "s"),
     _less("rest_resident_mb", "resident memory at rest", "MB"),
     _less("rest_anonymous_mb", "anonymous memory at rest", "MB"),
@@ -115,7 +165,9 @@ METRICS: tuple[Metric, ...] = (
     _less("many_connections_p99_ms", "  p99 latency", "ms"),
     _less("idle_connections_mb", "anonymous memory of 2,000 idle connections", "MB"),
     _less("rebalance_p50_ms", "rebalance of a group of 100 members, p50", "ms"),
-    _less("rebalance_p99_ms", "  p99", "ms"),
+    _less("rebalance_1000_p50_ms", "rebalance of a group of 1,000 members, p50", "ms"),
+    *(_less(f"growth_{kind}_{size}_ms", f"broker CPU, {kind}, {size:,}", "ms")
+      for kind in GROWTH for size in GROWTH_SIZES),
     _more("share_1_per_s", "share group, 1 member, 500 x 100 B a fetch", "records/s"),
     _less("share_1_cpu_us", "  broker CPU", "us/record"),
     _more("share_10_per_s", "share group, 10 members", "records/s"),
@@ -200,5 +252,7 @@ METRICS: tuple[Metric, ...] = (
     ),
     *_services(),
     _less("cluster_first_ms", "the first klamm.testing.Cluster of a process, with its imports", "ms"),
+    _less("cluster_first_cpu_ms", "  its CPU", "ms"),
     _less("cluster_ready_ms", "klamm.testing.Cluster ready, modules imported", "ms"),
 )  # fmt: skip
+MORE_IS_BETTER: dict[str, bool] = {metric.key: metric.more_is_better for metric in METRICS}

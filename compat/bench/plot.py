@@ -11,13 +11,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from html import escape
 from typing import Any
 
-from compat.bench.metrics import METRICS
+from compat.bench.metrics import MORE_IS_BETTER
 from klamm.kproto.release import KAFKA_VERSION
 
 _LEFT, _WIDTH, _ROW, _TOP = 330, 560, 20, 46
 _FACTOR_MAX = 100.0
 _TICKS = (0.01, 0.1, 0.5, 1, 2, 10, 100)
-_MORE_IS_BETTER = {metric.key: metric.more_is_better for metric in METRICS}
 
 
 def advantage(row: Mapping[str, Any]) -> tuple[float, float, float] | None:
@@ -25,7 +24,7 @@ def advantage(row: Mapping[str, Any]) -> tuple[float, float, float] | None:
     ours, theirs = row.get("klamm"), row.get("kafka")
     if not ours or not theirs or not all(side[name] > 0 for side in (ours, theirs) for name in side):
         return None
-    if not _MORE_IS_BETTER[row["metric"]]:
+    if not MORE_IS_BETTER[row["metric"]]:
         ours, theirs = theirs, ours
     return (
         ours["median"] / theirs["median"],

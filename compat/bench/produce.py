@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, ClassVar
 
+from compat.bench.brokers import IN_MEMORY
 from compat.bench.side import Side
 from compat.bench.subject import Figures, Length, Subject
 
@@ -20,6 +21,7 @@ class _Produce(Subject):
         options = ("-topic", topic, "-partitions", self.partitions, *self.options)
         report = side.load("produce", *options, seconds=length.seconds)
         side.delete(topic)
+        side.await_deleted(topic)
         return self.figures(report)
 
     def figures(self, report: dict[str, Any]) -> Figures:
@@ -28,25 +30,38 @@ class _Produce(Subject):
 
 class TinyProduce(_Produce):
     name = "tiny"
-    options = ("-conns", 32)
+    key = "tiny"
+    sides = (*Subject.sides, *IN_MEMORY, "kfake", "floor")
+    options: tuple[object, ...] = ("-conns", 32)
 
     def figures(self, report: dict[str, Any]) -> Figures:
-        return {"tiny_per_s": report["requests_per_s"], "tiny_cpu_us": report["cpu_s"] / report["requests"] * 1e6}
+        cpu_us = report["cpu_s"] / report["requests"] * 1e6
+        return {f"{self.key}_per_s": report["requests_per_s"], f"{self.key}_cpu_us": cpu_us}
 
 
-class TinyPipelined(_Produce):
+class TinyPipelined(TinyProduce):
     name = "tiny-pipelined"
+    key = "tiny_pipelined"
     options = ("-conns", 16, "-in-flight", 5)
+
+
+class ManyConnections(_Produce):
+    """Each of 1,000 connections has one request of one record under way."""
+
+    name = "many-connections"
+    sides = (*Subject.sides, "kfake", "floor")
+    options = ("-conns", 1000, "-warmup", "200ms")
 
     def figures(self, report: dict[str, Any]) -> Figures:
         return {
-            "tiny_pipelined_per_s": report["requests_per_s"],
-            "tiny_pipelined_cpu_us": report["cpu_s"] / report["requests"] * 1e6,
+            "many_connections_per_s": report["requests_per_s"],
+            "many_connections_p99_ms": report["latency_us"]["p99"] / 1e3,
         }
 
 
 class Produce16k(_Produce):
     name = "produce-16k"
+    sides = (*Subject.sides, "floor")
     options = ("-conns", 2, "-in-flight", 5, "-batch-bytes", 16384)
 
     def figures(self, report: dict[str, Any]) -> Figures:
@@ -55,6 +70,7 @@ class Produce16k(_Produce):
 
 class Produce1m(_Produce):
     name = "produce-1m"
+    sides = (*Subject.sides, "floor")
     # The broker's limit, message.max.bytes, is 1 MiB and 12 bytes.
     options = ("-conns", 2, "-in-flight", 5, "-batch-bytes", 1_000_000, "-record-bytes", 1000)
 

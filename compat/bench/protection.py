@@ -8,9 +8,9 @@ from typing import Final
 
 from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, ResourcePatternType, ResourceType
 
-from compat.bench.side import Side, Target
+from compat.bench.side import Side
 from compat.harness.ports import free_port
-from compat.harness.targets import KafkaTarget
+from compat.harness.targets import KafkaTarget, KlammTarget, ProcessTarget
 from klamm.presets.certificates import certificates
 
 TLS, ACLS = "tls", "acls"
@@ -22,8 +22,9 @@ _AUTHORIZER: Final[Mapping[str, str]] = {
 }
 
 
-def protect(target: Target, kind: str) -> int | None:
+def protect(target: ProcessTarget, kind: str) -> int | None:
     """Change the settings of a broker that has not started. Returns the port of its TLS listener."""
+    assert isinstance(target, KafkaTarget | KlammTarget)
     settings = target.properties if isinstance(target, KafkaTarget) else target.overrides
     if kind == ACLS:
         settings |= _AUTHORIZER

@@ -6,17 +6,17 @@ import json
 import threading
 import time
 import urllib.request
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 from urllib.parse import urljoin
 
+from compat.bench.brokers import Klamm
 from compat.bench.measure import memory
 from compat.bench.produce import Produce16k, TinyProduce
-from compat.bench.side import OVERRIDES, Side
+from compat.bench.side import Side
 from compat.bench.startup import REST_S
 from compat.bench.subject import Figures, Length, Subject
-from compat.harness.targets import KlammTarget
 
 SERVICES: Final = ("registry", "rest", "metrics", "console", "http")
 """`http` runs all of them."""
@@ -24,13 +24,13 @@ _PAGE: Final = "watch=/api/cluster&watch=/api/topics&watch=/api/connections&ever
 """More than a page shows: the last one also observes each request."""
 
 
-class _Serving(KlammTarget):
+class _Serving(Klamm):
     def __init__(self, *options: str) -> None:
-        super().__init__(OVERRIDES)
-        self._options = options
+        super().__init__()
+        self.options += options
 
-    def _command(self) -> Sequence[str]:
-        return [*super()._command(), *self._options]
+    def _is_ready(self) -> bool:
+        return self._ready_file.exists() and super()._is_ready()
 
     def address(self, service: str) -> str:
         return str(json.loads(self._ready_file.read_text())[service])
@@ -38,11 +38,12 @@ class _Serving(KlammTarget):
 
 class ServicesStart(Subject):
     name = "services"
-    warms_itself = True
+    sides = ("klamm",)
+    has_own_brokers = warms_itself = True
 
     def measure(self, side: Side, length: Length) -> Figures:
         figures: Figures = {}
-        for service in ("none", *SERVICES) if side.name == "klamm" else ():
+        for service in ("none", *SERVICES):
             target = _Serving(*(() if service == "none" else (f"--{service}", "0")))
             with target:
                 time.sleep(REST_S)
@@ -74,17 +75,15 @@ class WatchedProduce(Subject):
     """The same load with the console open and without."""
 
     name = "watched"
-    warms_itself = True
+    sides = ("klamm",)
+    has_own_brokers = warms_itself = True
 
     def prepare(self, side: Side, length: Length) -> None:
-        if side.name == "klamm":
-            target = _Serving("--console", "0")
-            target.start()
-            side.state[self.name] = side.beside(target)
+        target = _Serving("--console", "0")
+        target.start()
+        side.state[self.name] = side.beside(target)
 
     def measure(self, side: Side, length: Length) -> Figures:
-        if side.name != "klamm":
-            return {}
         own: Side = side.state[self.name]
         assert isinstance(own.target, _Serving)
         found = {}
@@ -97,5 +96,4 @@ class WatchedProduce(Subject):
         return {key: value for key, value in found.items() if "cpu" not in key}
 
     def clean(self, side: Side) -> None:
-        if side.name == "klamm":
-            side.state.pop(self.name).target.remove()
+        side.state.pop(self.name).target.remove()

@@ -1,14 +1,15 @@
-"""One of the two brokers that are compared, and the load that is put on it.
+"""One of the servers that are compared, and the load that is put on it.
 
-A subject sees two of them and does the same to both.
+A subject does the same to each of its sides.
 """
 
 from __future__ import annotations
 
 import itertools
 import json
+import os
 import subprocess
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 from pathlib import Path
@@ -17,56 +18,25 @@ from typing import Any
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
-from compat.bench.measure import cpu_s
+from compat.bench.brokers import Floor, Klamm, Make
+from compat.bench.measure import compiler_cpu_s, cpu_s
 from compat.clients.drive.build import go_program
-from compat.harness.targets import KafkaTarget, KlammTarget
+from compat.harness.targets import ProcessTarget
+from compat.harness.waiting import wait_until
 
-Target = KlammTarget | KafkaTarget
-
-RUN_TIMEOUT_S = 300
+RUN_TIMEOUT_S = 120
 _REQUEST_TIMEOUT_S = 60.0
-
-# What bin/kafka-server-start.sh gives the JVM.
-KAFKA_HEAP = "1g"
-KAFKA_JVM = (
-    "-server", "-Xms1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
-    "-XX:+ExplicitGCInvokesConcurrent",
-)  # fmt: skip
-
-OVERRIDES: Mapping[str, str] = {
-    # The gigabytes that a run writes are deleted at once, lest one subject's dirty pages are the next one's disk.
-    "log.segment.delete.delay.ms": "1000",
-    "group.streams.initial.rebalance.delay.ms": "0",
-    "group.share.max.size": "1000",
-    # A transaction that begins at once waits for this pause in Kafka, whose default is 20 ms.
-    "add.partitions.to.txn.retry.backoff.ms": "1",
-    # Kafka's default, which the test profile would drop.
-    **{f"group.{kind}.assignment.interval.ms": "1000" for kind in ("consumer", "share", "streams")},
-}
-
-
-def klamm() -> Target:
-    """A klamm that is not started yet."""
-    return KlammTarget(overrides=OVERRIDES)
-
-
-def kafka() -> Target:
-    """A Kafka that is not started yet, with the JVM's own compilers and Kafka's heap."""
-    return KafkaTarget(overrides=OVERRIDES, heap=KAFKA_HEAP, jvm_options=KAFKA_JVM)
-
-
-FRESH: Mapping[str, Callable[[], Target]] = {"klamm": klamm, "kafka": kafka}
 
 
 class Side:
-    """A running broker. `state` is for what a subject prepares and uses again in each round."""
+    """A server. `state` is for what a subject prepares and uses again in each round."""
 
     replicas = 1
     """Of the topics that are created."""
 
-    def __init__(self, target: Target, loadgen: Path, tls_port: int | None = None) -> None:
-        """`tls_port`: where the load generator connects with TLS."""
-        self.target, self._tls_port = target, tls_port
+    def __init__(self, target: ProcessTarget, loadgen: Path, tls_port: int | None = None, make: Make = Klamm) -> None:
+        """`tls_port`: where the load generator connects with TLS. `make` returns another server of the same kind."""
+        self.target, self._tls_port, self.make = target, tls_port, make
         self.name = target.name
         self.bootstrap = target.bootstrap
         self.state: dict[str, Any] = {}
@@ -85,13 +55,16 @@ class Side:
             self._admin = AdminClient({"bootstrap.servers": self.bootstrap, "log_level": 0})
         return self._admin
 
-    def beside(self, target: Target) -> Side:
+    def beside(self, target: ProcessTarget) -> Side:
         """A side for another running broker of the same kind."""
-        return Side(target, self._loadgen)
+        return Side(target, self._loadgen, make=self.make)
 
     def cpu_s(self) -> float:
-        """CPU seconds of the broker so far."""
-        return cpu_s(self.target.pid)
+        """CPU seconds of the broker so far, without those of a JVM's compilers, which rest in the long run."""
+        return cpu_s(self.target.pid) - self.compiler_cpu_s()
+
+    def compiler_cpu_s(self) -> float:
+        return compiler_cpu_s(self.target.pid) if self.name == "kafka" else 0.0
 
     def log_tail(self) -> str:
         """The end of what the broker has logged, for the report of a failure."""
@@ -100,6 +73,8 @@ class Side:
     def create(self, partitions: int = 1, **config: str) -> str:
         """A new topic that is served; its name."""
         topic = f"bench-{next(self._numbers)}"
+        if isinstance(self.target, Floor):
+            return topic
         self.create_named(topic, partitions, **config)
         # The load generator waits until every partition answers.
         self.load("create", "-topic", topic, "-partitions", partitions, seconds=1)
@@ -111,7 +86,14 @@ class Side:
         self._wait(self.admin.create_topics([wanted])[topic], f"creating {topic}")
 
     def delete(self, topic: str) -> None:
-        self._wait(self.admin.delete_topics([topic])[topic], f"deleting {topic}")
+        if isinstance(self.target, Floor):
+            os.truncate(self.target.data_dir, 0)
+        else:
+            self._wait(self.admin.delete_topics([topic])[topic], f"deleting {topic}")
+
+    def await_deleted(self, topic: str) -> None:
+        """Wait until the files of a deleted topic are gone, so that this work is not in the next turn."""
+        wait_until(lambda: not any(self.target.data_dir.glob(f"{topic}-*")), timeout_s=_REQUEST_TIMEOUT_S)
 
     def _wait(self, done: Future[None], what: str) -> None:
         try:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from compat.bench.brokers import ON_DISK
 from compat.bench.side import Side
 
 
@@ -19,6 +20,8 @@ class Length:
 FULL = Length(seconds=3.0, records=300_000)
 SHORT = Length(seconds=1.0, records=60_000)
 WARM = Length(seconds=3.0, records=150_000)
+TURN = Length(seconds=0.6, records=60_000)
+"""For runs with many sides: short turns and more rounds keep the sides close in time."""
 
 Figures = dict[str, float]
 """Metric key (metrics.py) -> value, in the metric's unit."""
@@ -28,8 +31,16 @@ class Subject:
     """One thing that is measured. Subclasses say what; a subject keeps nothing of a broker but in `Side.state`."""
 
     name: str
+    sides: tuple[str, ...] = (*ON_DISK, "kafka")
+    """Those that it can measure."""
+    has_own_brokers = False
+    """Whether it starts the brokers that it measures. The broker of its side need not run then."""
+    protection: str | None = None
+    """What the brokers of its sides need (protection.py)."""
+    rounds_max: int | None = None
+    """For figures that hardly vary."""
     warms_itself = False
-    """Whether its first round does not count: the paths that it measures are in none of the general warmers."""
+    """Whether its first round does not count on any side. A JVM is warmed up in any case."""
 
     def prepare(self, side: Side, length: Length) -> None:
         """Before the first round."""

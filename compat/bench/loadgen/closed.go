@@ -1,6 +1,7 @@
 package main
 
 import (
+	"math"
 	"sync"
 	"time"
 )
@@ -37,16 +38,21 @@ func (t *totals) report() map[string]any {
 const togetherBytes = 16 << 10
 
 // runClosed keeps inFlight requests under way on each of the connections; a response makes room for the next request.
+// With -total, a connection ends after that many.
 func runClosed(o *options, build func(i int) worker) (*totals, error) {
+	conns, err := dialAll(o, o.conns)
+	if err != nil {
+		return nil, err
+	}
 	begin := time.Now().Add(o.warmup)
 	end := begin.Add(o.duration)
 	all := &totals{elapsed: o.duration}
 	var group sync.WaitGroup
 	var mutex sync.Mutex
 	var failure error
-	for i := range o.conns {
+	for i, c := range conns {
 		group.Go(func() {
-			one, err := runOne(o, build(i), begin, end)
+			one, err := runOne(o, c, build(i), begin, end)
 			mutex.Lock()
 			defer mutex.Unlock()
 			if err != nil {
@@ -59,25 +65,30 @@ func runClosed(o *options, build func(i int) worker) (*totals, error) {
 		})
 	}
 	group.Wait()
+	if o.total > 0 {
+		all.elapsed = time.Since(begin)
+	}
+	for _, c := range conns {
+		c.Close()
+	}
 	return all, failure
 }
 
-func runOne(o *options, work worker, begin, end time.Time) (*totals, error) {
-	c, err := dial(o.bootstrap)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
+func runOne(o *options, c *conn, work worker, begin, end time.Time) (*totals, error) {
 	c.SetDeadline(end.Add(30 * time.Second))
 	result := &totals{}
 	sent := make([]time.Time, 0, o.inFlight)
 	var together []byte
+	left := math.MaxInt
+	if o.total > 0 {
+		left = o.total
+	}
 	for room := o.inFlight; ; {
 		now := time.Now()
-		if now.After(end) && len(sent) == 0 {
+		if (left == 0 || !now.Before(end)) && len(sent) == 0 {
 			return result, nil
 		}
-		for ; room > 0 && now.Before(end); room-- {
+		for ; room > 0 && left > 0 && now.Before(end); room, left = room-1, left-1 {
 			frame := work.next()
 			sent = append(sent, now)
 			if len(frame) >= togetherBytes {

@@ -198,18 +198,6 @@ func classicRound(members []*member) (joining, leaving time.Duration, err error)
 	return joining, left + leaving, leave(members[1:])
 }
 
-func dialAll(o *options, count int) ([]*conn, error) {
-	conns := make([]*conn, count)
-	for i := range conns {
-		c, err := dial(o.bootstrap)
-		if err != nil {
-			return nil, err
-		}
-		conns[i] = c
-	}
-	return conns, nil
-}
-
 // runGroup lets -members members of a new group join, and one of them leave, again and again.
 func runGroup(o *options) (map[string]any, error) {
 	p, known := protocols[o.kind]

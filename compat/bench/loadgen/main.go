@@ -97,7 +97,7 @@ func parse(arguments []string) (string, *options) {
 	set.IntVar(&o.partitionMaxBytes, "partition-max-bytes", 1<<20, "fetch: most bytes of a partition in a response")
 	set.BoolVar(&o.check, "check", false, "fetch: check the checksum of every batch")
 	set.Float64Var(&o.rate, "rate", 500, "rate, e2e: requests a second")
-	set.IntVar(&o.total, "total", 0, "conns: number of connections; transactions: of each producer; 0: for -time; groups: number of groups")
+	set.IntVar(&o.total, "total", 0, "conns: number of connections; produce: requests of each connection; transactions: of each producer; rebalance: rebalances; 0: for -time; groups: number of groups")
 	set.BoolVar(&o.keep, "keep", false, "conns: keep the connections after the report, until standard input ends")
 	set.StringVar(&o.kind, "kind", "consumer", "group, groups: classic, consumer, share or streams")
 	set.IntVar(&o.members, "members", 100, "group: number of members")

@@ -276,16 +276,30 @@ func leave(members []*member) error {
 	return r.err
 }
 
+// gather makes a group of all members with the same few requests for each, whatever their number: all get their ids
+// first, and every rebalance but a group's first waits for the ids that were given out (KIP-394).
+func gather(members []*member) error {
+	if err := members[0].rebalance(-1); err != nil {
+		return err
+	}
+	for _, m := range members[1:] {
+		if code, err := m.joinOnce(0); err != nil || code != errMemberIDRequired {
+			return fmt.Errorf("JoinGroup without a member id: error %d, %v", code, err)
+		}
+	}
+	return each(members, func(m *member) error { return m.rebalance(0) })
+}
+
 // runRebalance makes a group of -conns members and rebalances it again and again: all join with a new subscription, the
 // leader assigns, and a rebalance has ended when the last member knows its assignment.
 func runRebalance(o *options) (map[string]any, error) {
 	group := fmt.Sprintf("loadgen-%d", os.Getpid())
+	conns, err := dialAll(o, o.conns)
+	if err != nil {
+		return nil, err
+	}
 	members := make([]*member, o.conns)
-	for i := range members {
-		c, err := dial(o.bootstrap)
-		if err != nil {
-			return nil, err
-		}
+	for i, c := range conns {
 		defer c.Close()
 		c.SetDeadline(time.Now().Add(o.warmup + o.duration + 60*time.Second))
 		members[i] = &member{group: group, c: c}
@@ -293,13 +307,18 @@ func runRebalance(o *options) (map[string]any, error) {
 	if _, err := findCoordinator(members[0].c, coordinatesGroup, group); err != nil {
 		return nil, err
 	}
-	complete := make(chan struct{})
-	if err := each(members, func(m *member) error { return m.settle(len(members), complete) }); err != nil {
+	if err := gather(members); err != nil {
 		return nil, err
 	}
 	all := &totals{}
 	begin := time.Now().Add(o.warmup)
-	for mark := 1; all.requests == 0 || time.Now().Before(begin.Add(o.duration)); mark++ {
+	goesOn := func() bool {
+		if o.total > 0 {
+			return all.requests < int64(o.total)
+		}
+		return all.requests == 0 || time.Now().Before(begin.Add(o.duration))
+	}
+	for mark := 1; goesOn(); mark++ {
 		started := time.Now()
 		if err := each(members, func(m *member) error { return m.rebalance(mark) }); err != nil {
 			return nil, err

@@ -143,6 +143,24 @@ func dial(address string) (*conn, error) {
 	return &conn{Conn: c, in: bufio.NewReaderSize(c, 64<<10)}, nil
 }
 
+// dialAll opens connections, each when the broker has responded on the one before: a burst would overflow its backlog.
+func dialAll(o *options, count int) ([]*conn, error) {
+	conns := make([]*conn, count)
+	for i := range conns {
+		c, err := dial(o.bootstrap)
+		if err != nil {
+			return nil, err
+		}
+		c.SetDeadline(time.Now().Add(30 * time.Second))
+		if _, err := c.call(apiVersionsRequest()); err != nil {
+			return nil, err
+		}
+		c.SetDeadline(time.Time{})
+		conns[i] = c
+	}
+	return conns, nil
+}
+
 // number gives the frame the next correlation id.
 func (c *conn) number(frame []byte) {
 	setCorrelationID(frame, c.nextID)

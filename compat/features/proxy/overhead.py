@@ -11,8 +11,9 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
+from compat.bench.brokers import Klamm
 from compat.bench.measure import cpu_s
-from compat.bench.side import Side, klamm, loadgen
+from compat.bench.side import Side, loadgen
 from compat.features.proxy.running import RunningProxy
 
 PARTITIONS = 6
@@ -61,7 +62,7 @@ def main() -> int:
     seconds, rounds = float((sys.argv[1:] or ["2"])[0]), int((sys.argv[2:] or ["3"])[0])
     program = loadgen()
     with (
-        klamm() as broker,
+        Klamm() as broker,
         tempfile.TemporaryDirectory(prefix="compat-proxy-") as directory,
         RunningProxy(broker.bootstrap, Path(directory), "--show", "none") as proxy,
     ):

@@ -1,0 +1,97 @@
+"""The goals: ratios of figures from one run, and the bounds that they are to keep."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import pairwise
+from typing import Any, Final, NamedTuple
+
+from compat.bench.metrics import GROWTH, GROWTH_SIZES, MORE_IS_BETTER
+
+Medians = Mapping[tuple[str, str], float]
+"""(Metric, side) -> median."""
+
+
+class Goal(NamedTuple):
+    """`metric` of a klamm, divided by that of `side`; with `base`, by this other metric of the same klamm."""
+
+    label: str
+    metric: str
+    bound: float | None
+    side: str | None = "kafka"
+    base: str | None = None
+
+    def value(self, medians: Medians, klamm: str) -> float | None:
+        """None if the run has not measured it. `klamm` is one of brokers.ON_DISK."""
+        ours = medians.get((self.metric, f"{klamm}-memory" if self.side == "kfake" else klamm))
+        divisor = medians.get((self.base or self.metric, self.side or klamm)) if self.side or self.base else 1
+        return ours / divisor if ours is not None and divisor else None
+
+    def is_missed(self, value: float) -> bool:
+        if self.bound is None:
+            return False
+        return value < self.bound if MORE_IS_BETTER[self.metric] else value > self.bound
+
+
+GOALS: Final = (
+    Goal("broker CPU, librdkafka with lz4, one record at a time", "librdkafka_lz4_cpu_us", 0.4),
+    Goal("the same, aiokafka, idempotent", "aiokafka_idempotent_cpu_us", 0.4),
+    Goal("the same, 12 partitions in a request", "aiokafka_12_cpu_us", 0.4),
+    Goal("broker CPU to produce, fetch and commit one record", "round_trip_cpu_us", 0.4),
+    Goal("small requests a second, 32 connections", "tiny_per_s", 1.3),
+    Goal("the same, 1,000 connections", "many_connections_per_s", 1),
+    Goal("the same, pipelined", "tiny_pipelined_per_s", 2),
+    Goal("MB/s, batches of 16 KB", "produce_16k_mb_s", 3),
+    Goal("MB/s, batches of 1 MB", "produce_1m_mb_s", 1.3),
+    Goal("MB/s, fetch", "fetch_mb_s", 1.5),
+    Goal("time of a rebalance, 100 members", "rebalance_p50_ms", 1),
+    Goal("the same, 1,000 members", "rebalance_1000_p50_ms", 1),
+    Goal("start to the first response", "start_fresh_s", 0.05),
+    Goal("start to the first acknowledged record", "start_acknowledged_s", None),
+    Goal("start to the first record of a new group", "start_group_s", None),
+    Goal("resident memory at rest", "rest_resident_mb", 0.07),
+    Goal("to Python with asyncio alone: start to the first response", "start_fresh_s", None, "asyncio"),
+    Goal("to kfake, in memory: CPU of a small request", "tiny_cpu_us", 0.8, "kfake"),
+    Goal("to kfake, the same, pipelined", "tiny_pipelined_cpu_us", 0.8, "kfake"),
+    Goal("to the floor: CPU of a small request", "tiny_cpu_us", 2, "floor"),
+    Goal("to the floor, the same, pipelined", "tiny_pipelined_cpu_us", 2, "floor"),
+    Goal("to itself: CPU with a quota and a fault rule for another client", "other_rules_cpu_us", 1.1, None,
+         "no_rules_cpu_us"),
+    Goal("no ratio: CPU of the first `Cluster()` of a process, in ms", "cluster_first_cpu_ms", 150, None),
+)  # fmt: skip
+GROWTH_GOALS: Final = tuple(
+    Goal(f"{label.partition(':')[0]}, {size:,} to {larger:,}", f"growth_{kind}_{larger}_ms", 12, None,
+         f"growth_{kind}_{size}_ms")
+    for kind, label in GROWTH.items()
+    for size, larger in pairwise(GROWTH_SIZES)
+)  # fmt: skip
+
+
+def medians(rows: Iterable[Mapping[str, Any]]) -> Medians:
+    """Of the rows of `report.rows`."""
+    return {
+        (row["metric"], side): cell["median"] for row in rows for side, cell in row.items() if isinstance(cell, dict)
+    }
+
+
+def table(title: str, goals: Iterable[Goal], columns: Mapping[str, tuple[Medians, str]]) -> Iterator[str]:
+    """Lines of Markdown, with missed goals in bold. `columns`: heading -> a run, and the side of a klamm in it.
+
+    Rows and columns without a figure are left out.
+    """
+    values = {goal: {name: goal.value(*column) for name, column in columns.items()} for goal in goals}
+    names = [name for name in columns if any(row[name] is not None for row in values.values())]
+    if names:
+        yield f"| {title} | goal | {' | '.join(names)} |"
+        yield "|" + " --- |" * (2 + len(names))
+    for goal, row in values.items():
+        if any(value is not None for value in row.values()):
+            bound = "" if goal.bound is None else f"{'≥' if MORE_IS_BETTER[goal.metric] else '≤'} {goal.bound:g}"
+            yield f"| {' | '.join([goal.label, bound, *(_cell(goal, row[name]) for name in names)])} |"
+
+
+def _cell(goal: Goal, value: float | None) -> str:
+    if value is None:
+        return ""
+    text = f"{value:.{3 if value < 0.1 else 2 if value < 10 else 1 if value < 100 else 0}f}"
+    return f"**{text}**" if goal.is_missed(value) else text

@@ -1,0 +1,129 @@
+"""One run: the sides take turns in each subject, A B C and then C B A, so that a slow moment meets all of them."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import time
+import traceback
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+
+from compat.bench import protection
+from compat.bench.brokers import Make
+from compat.bench.measure import load_average
+from compat.bench.side import Side
+from compat.bench.subject import Length, Subject
+
+_BUSY = "import os\nparent = os.getppid()\nwhile os.getppid() == parent: sum(range(1_000_000))"
+_WARM_SHARE = 0.03
+"""A JVM is warm when its compilers take less of a core."""
+_WARM_LOADS: tuple[tuple[object, ...], ...] = (
+    ("produce", "-partitions", 6, "-conns", 32), ("produce", "-partitions", 6, "-conns", 16, "-in-flight", 5),
+    ("e2e", "-rate", 4000), ("produce", "-partitions", 6, "-conns", 32),
+)  # fmt: skip
+"""They take Kafka through its request path far more often than a real client would in that time."""
+
+
+def note(what: str) -> None:
+    print(f"{time.strftime('%H:%M:%S')} load {load_average():.1f}  {what}", file=sys.stderr, flush=True)
+
+
+@contextmanager
+def busy_processes(count: int) -> Iterator[None]:
+    """Processes that compute until the end of the context, or of this process."""
+    processes = [subprocess.Popen([sys.executable, "-c", _BUSY], stdin=subprocess.DEVNULL) for _ in range(count)]
+    try:
+        yield
+    finally:
+        for process in processes:
+            process.kill()
+            process.wait()
+
+
+class Servers:
+    """The sides of a run. A server is started when a subject first needs it, and ends with `running`."""
+
+    def __init__(self, makers: Mapping[str, Make], loadgen: Path, running: ExitStack, warm_s: float) -> None:
+        self._makers, self._loadgen, self._running, self._warm_s = makers, loadgen, running, warm_s
+        self.started: dict[tuple[str, str | None], Side] = {}
+        """By name and protection."""
+
+    def side(self, name: str, subject: Subject, kind: str | None) -> Side:
+        """`kind` is the protection of the whole run, if any."""
+        kind = subject.protection or kind
+        if not subject.has_own_brokers and (name, kind) in self.started:
+            return self.started[name, kind]
+        target = self._makers[name]()
+        self._running.callback(target.remove)
+        side = Side(target, self._loadgen, protection.protect(target, kind) if kind else None, self._makers[name])
+        if not subject.has_own_brokers:
+            target.start()
+            if kind == protection.ACLS:
+                protection.add_acls(side)
+            if name == "kafka":
+                self._warm(side)
+            self.started[name, kind] = side
+        return side
+
+    def _warm(self, side: Side) -> None:
+        note("warming Kafka")
+        for mode, *options in _WARM_LOADS:
+            topic = side.create(6)
+            side.load(str(mode), "-topic", topic, *options, seconds=self._warm_s)
+            side.delete(topic)
+
+
+class Run:
+    """The samples and the failures of a run. A side that fails in a subject has no figures there; the others go on."""
+
+    def __init__(self, rounds: int, length: Length, warm_s: float = 0, busy: int = 0) -> None:
+        """`warm_s` limits the rounds of a subject that only warm Kafka up. `busy`: processes beside the others."""
+        self._rounds, self._length, self._warm_s, self._busy = rounds, length, warm_s, busy
+        self.samples: dict[str, dict[str, list[float]]] = {}
+        """Metric -> side -> one value a round."""
+        self.failed: dict[str, str] = {}
+
+    @contextmanager
+    def attempt(self, what: str) -> Iterator[None]:
+        """Record an error and go on: the other figures are worth having."""
+        try:
+            yield
+        except Exception as error:
+            traceback.print_exc()
+            self.failed.setdefault(what, f"{type(error).__name__}: {error}")
+
+    def measure(self, subject: Subject, sides: Sequence[Side]) -> None:
+        """All rounds of one subject."""
+        rounds: dict[Side, list[Mapping[str, float]]] = {side: [] for side in sides}
+
+        def each(action: Callable[[Side], object], order: Sequence[Side] = sides) -> None:
+            for side in order:
+                if f"{subject.name} {side.name}" not in self.failed:
+                    with self.attempt(f"{subject.name} {side.name}"):
+                        action(side)
+
+        each(partial(subject.prepare, length=self._length))
+        each(partial(self._warm, subject))
+        with busy_processes(self._busy):
+            for number in range(min(self._rounds, subject.rounds_max or self._rounds)):
+                order = sides[::-1] if number % 2 else sides
+                each(lambda side: rounds[side].append(subject.measure(side, self._length)), order)
+        for side in sides:
+            for figures in rounds[side] if f"{subject.name} {side.name}" not in self.failed else ():
+                for key, value in figures.items():
+                    self.samples.setdefault(key, {}).setdefault(side.name, []).append(value)
+            with self.attempt(f"{subject.name} {side.name}"):
+                subject.clean(side)
+
+    def _warm(self, subject: Subject, side: Side) -> None:
+        if subject.warms_itself:
+            subject.measure(side, self._length)
+        deadline, quiet_rounds = time.monotonic() + self._warm_s, 0
+        while side.name == "kafka" and not subject.has_own_brokers and quiet_rounds < 2 and time.monotonic() < deadline:
+            began, before = time.monotonic(), side.compiler_cpu_s()
+            subject.measure(side, self._length)
+            is_quiet = side.compiler_cpu_s() - before <= _WARM_SHARE * (time.monotonic() - began)
+            quiet_rounds = quiet_rounds + 1 if is_quiet else 0
