@@ -61,7 +61,7 @@ def pytest_configure(config: pytest.Config) -> None:
     testing.prefers_child = config.getoption("--klamm-process") or config.getini("klamm_process")
     config.add_cleanup(lambda: setattr(testing, "prefers_child", former))
     config.addinivalue_line("markers", f"{_MARKER}(**arguments): those of klamm.testing.Cluster, for klamm's fixtures")
-    watcher = _Watcher()
+    watcher = _Watcher(config.pluginmanager)
     config.pluginmanager.register(watcher, "klamm-watcher")
     outer, testing.watchers = testing.watchers, [watcher]
     config.add_cleanup(lambda: setattr(testing, "watchers", outer))
@@ -153,7 +153,8 @@ def _failure(fault: Fault) -> str:
 class _Watcher:
     """Knows all clusters of the run, also those that no fixture of klamm has started."""
 
-    def __init__(self) -> None:
+    def __init__(self, plugins: pytest.PytestPluginManager) -> None:
+        self._plugins, self._sections = plugins, _Sections(self)
         self._running: dict[Cluster, int] = {}
         """With the time at which the current test began, in ms, or 0 if they have started since."""
         self._reports: list[str] = []
@@ -165,6 +166,8 @@ class _Watcher:
 
     def started(self, cluster: Cluster) -> None:
         self._running[cluster] = 0
+        if not self._plugins.is_registered(self._sections):
+            self._plugins.register(self._sections, "klamm-sections")
 
     def added(self, fault: Fault) -> None:
         if not self._wider_fixtures:
@@ -214,10 +217,19 @@ class _Watcher:
         if self._failures:
             pytest.fail("\n".join(self._failures), False)
 
+    def reports(self) -> str:
+        """What the clusters have seen during the current test."""
+        return "\n\n".join(filter(None, [*self._reports, *map(self._report, list(self._running))]))
+
+
+class _Sections:
+    """Adds to the report of a failed test. pytest calls this three times a test, so the first cluster registers it."""
+
+    def __init__(self, watcher: _Watcher) -> None:
+        self._watcher = watcher
+
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_makereport(self) -> Generator[None, Any, None]:
         report = (yield).get_result()
-        if report.failed:
-            reports = [*self._reports, *map(self._report, list(self._running))]
-            if text := "\n\n".join(filter(None, reports)):
-                report.sections.append((_SECTION, text))
+        if report.failed and (text := self._watcher.reports()):
+            report.sections.append((_SECTION, text))

@@ -17,10 +17,13 @@ import sys
 def loaders():
     return {name: type(module.__loader__).__name__ for name, module in sys.modules.items() if name.startswith("klamm")}
 
-def test_without_a_cluster():
+def test_without_a_cluster(pytestconfig):
+    assert not pytestconfig.pluginmanager.has_plugin("klamm-sections")
     assert sorted(loaders()) == ["klamm", "klamm.testing", "klamm.testing.plugin"]
 
 def test_with_a_cluster(klamm_cluster):
+    klamm_cluster.report()
+    assert "klamm.coordinators.groups.group_coordinator" not in sys.modules
     assert loaders()["klamm.server.node"] == "SourceFileLoader"
 """
 # As for an installed wheel, whose files pytest finds in the distribution.
