@@ -20,8 +20,8 @@ class Settings:
     def __init__(self, config: BrokerConfig, node_id: int) -> None:
         self._config = config
         self._node = str(node_id)
-        self._static_topic: dict[str, Value | None] | None = None
-        """Topic settings without any dynamic ones."""
+        self._last_topic: tuple[Layers, dict[str, Value | None]] | None = None
+        """The last result of `topic`: the partitions of a topic ask in a row, and most topics have the same layers."""
         self.always_compacted: set[str] = set()
         """Topics that hold the state of a service of this node: retention must not delete their records."""
 
@@ -44,13 +44,12 @@ class Settings:
         return self.layers(image, BROKER_RESOURCE, self._node).broker_value(name)
 
     def topic(self, image: MetadataImage, topic: str) -> dict[str, Value | None]:
-        """All effective settings of a topic."""
+        """All effective settings of a topic. Do not change the result."""
         layers = self.layers(image, TOPIC_RESOURCE, topic)
-        if layers.resource or layers.dynamic_default or layers.dynamic_broker:
-            return topic_values(layers)
-        if self._static_topic is None:
-            self._static_topic = topic_values(layers)
-        return self._static_topic
+        last = self._last_topic
+        if last is None or last[0] != layers:
+            last = self._last_topic = layers, topic_values(layers)
+        return last[1]
 
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
         """The settings for the logs of a topic."""
