@@ -5,11 +5,13 @@ from __future__ import annotations
 import argparse
 import codecs
 import contextlib
+import gc
 import importlib
 import io
 import os
 import sys
 from collections.abc import Mapping, Sequence
+from functools import partial
 from types import ModuleType
 from typing import Any, Final, NoReturn
 
@@ -52,6 +54,15 @@ _ESCAPE: Final = "klamm-escape"
 
 class _Parser(argparse.ArgumentParser):
     """Reports invalid arguments in one line."""
+
+    def __init__(self, formatter_class: Any = argparse.HelpFormatter, **options: Any) -> None:
+        # argparse makes a formatter for each argument. Without a width, that imports `shutil` to ask the terminal.
+        super().__init__(formatter_class=partial(formatter_class, width=80), **options)
+        self._help_formatter = formatter_class
+
+    def format_help(self) -> str:
+        self.formatter_class = self._help_formatter
+        return super().format_help()
 
     def error(self, message: str) -> NoReturn:
         self.exit(2, f"{self.prog}: error: {' '.join(message.split())}; see '{self.prog} --help'\n")
@@ -157,6 +168,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     arguments = _in_order(sys.argv[1:] if argv is None else argv) or ["--help"]
     if (tool := tool_name(arguments[0])) is not None:
         return run_tool(tool, _tool_arguments(tool, arguments[1:]))
+    if argv is None and arguments[0] == "start":
+        gc.set_threshold(50_000)  # no collections during its imports; a node then sets its own thresholds
     args = parser(arguments[0]).parse_args(arguments)
     try:
         return int(command_module(args.command).run(args))

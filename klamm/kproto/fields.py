@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
+from functools import cache
 from typing import Any, ClassVar, TypeAlias, dataclass_transform
 
 from klamm.tuples import NamedTuple
@@ -46,6 +47,7 @@ PRIMITIVES = {
 }
 
 
+@cache
 def parse_range(text: str) -> Range:
     """'3+' -> (3, 32767), '3-5' -> (3, 5), '4' -> (4, 4), 'none' -> (1, 0), an empty range."""
     if text == "none":

@@ -15,6 +15,7 @@ from klamm.log.disk.disk import Disk, RealDisk
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.features import KRAFT_VERSION
 from klamm.runtime.clock import Clock, SystemClock
+from klamm.system.collector import collector_paused
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -93,7 +94,8 @@ class NodeInProcess:
         kept.keep(int(self.serving.address.rpartition(":")[2]))
 
     async def _start(self, config: BrokerConfig) -> None:
-        from klamm.server.node import Node, network_of  # a process that only runs children does not need the server
+        with collector_paused():  # a process that only runs children does not need the server
+            from klamm.server.node import Node, network_of
 
         plan, services, network = self.plan, None, network_of(config)
         network.held_ports = plan.held_ports

@@ -7,6 +7,7 @@ import contextlib
 import gc
 import sys
 from collections.abc import Callable, Coroutine, Iterable, Sequence
+from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -14,6 +15,7 @@ from klamm.log.dirs.meta_properties import InvalidMetaProperties
 from klamm.log.disk.log_dir import LogDirError
 from klamm.metadata.storage_format import StorageError
 from klamm.server.config.profiles import DEFAULT_HOST
+from klamm.system.collector import collector_paused
 
 if TYPE_CHECKING:
     from klamm.control.order import Controlled
@@ -185,8 +187,10 @@ class Runner:
 async def serve(runner: Runner, stopping: asyncio.Event, on_ready: Callable[[], None]) -> int:
     """Run the one node of this process until `stopping` is set or it fails. Returns the exit status."""
     (node,) = runner.nodes
-    # A collection of the middle generation takes a few ms then, and the imports of the start cause few collections.
-    gc.set_threshold(50_000, 4, 500)
+    gc.set_threshold(50_000, 4, 500)  # a collection of the middle generation takes a few ms then
+    with collector_paused():
+        import_module("klamm.server.node")
+        gc.freeze()  # modules stay, so the collection after the start need not visit them
     sys.setswitchinterval(0.001)  # the event loop waits so long for a busy thread, after each of its system calls
     try:
         if not await runner.start_unless(stopping):

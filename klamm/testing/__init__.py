@@ -29,10 +29,12 @@ else:
     def __getattr__(name: str) -> object:
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from klamm.system.collector import collector_paused
         from klamm.testing.fake_files import prepare
 
         prepare()
-        from klamm.testing import cluster
+        with collector_paused():
+            from klamm.testing import cluster
 
         return getattr(cluster, name)
 

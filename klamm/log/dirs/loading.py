@@ -5,7 +5,6 @@ The threads of a `Loading` only touch files and its own results. `LogDirs` then 
 
 from __future__ import annotations
 
-import gc
 import logging
 import threading
 from collections import deque
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.log.dirs.leftovers import PartitionName, topic_id_of
 from klamm.log.partition import recovery
 from klamm.runtime.reply import Reply
+from klamm.system.collector import collector_paused
 
 if TYPE_CHECKING:
     from klamm.log.dirs.survey import AssignedDirectory, DirectoryPlan
@@ -85,10 +85,7 @@ class Loading:
 
     def run(self, io: IoThread) -> Work[None]:
         """Open all logs on the threads of `io`. Errors of logs are stored, not raised."""
-        # All objects created here stay alive: the garbage collector would visit them again and again.
-        was_enabled = gc.isenabled()
-        gc.disable()
-        try:
+        with collector_paused():
             ends: list[Reply[None]] = []
             for plan, threads in zip(self.plans, self._threads, strict=True):
                 waiting, path = deque(plan.names), plan.directory.path
@@ -102,9 +99,6 @@ class Loading:
                 if not end.is_resolved:
                     yield end
                 end.result()
-        finally:
-            if was_enabled:
-                gc.enable()
         if self._total:
             took_ms = self._clock.monotonic_ms() - self._began_ms
             _logger.info("loaded %d logs in %.0f ms", len(self.logs), took_ms)

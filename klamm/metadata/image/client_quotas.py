@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.messages.describe_client_quotas import DescribeClientQuotasRequest, DescribeClientQuotasResponse
 from klamm.metadata.image.image import QuotaEntity
+
+if TYPE_CHECKING:
+    from klamm.kproto.messages.describe_client_quotas import DescribeClientQuotasRequest, DescribeClientQuotasResponse
 
 USER: Final = "user"
 CLIENT_ID: Final = "client-id"
@@ -26,6 +28,8 @@ def describe(
     quotas: Mapping[QuotaEntity, Mapping[str, float]], request: DescribeClientQuotasRequest
 ) -> DescribeClientQuotasResponse:
     """The matching entities with all their quotas. Raises KafkaError for an invalid filter."""
+    from klamm.kproto.messages.describe_client_quotas import DescribeClientQuotasResponse
+
     conditions = _filter(request.components)
     row = DescribeClientQuotasResponse.EntryData
     return DescribeClientQuotasResponse(

@@ -13,11 +13,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.messages.assign_replicas_to_dirs import (
-    AssignReplicasToDirsRequest,
-    AssignReplicasToDirsResponse,
-)
 from klamm.kproto.uuids import uuid_text
+from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from klamm.runtime.clock import Clock, Timer
@@ -35,19 +32,24 @@ _DONE: Final = frozenset(
 )
 """The replica is assigned, or does not exist any more."""
 
-Data = AssignReplicasToDirsRequest.DirectoryData
-
 
 async def send_assignments(
     controller: ControllerClient, node_id: int, broker_epoch: int, assignments: Mapping[tuple[bytes, int], bytes]
 ) -> dict[tuple[bytes, int], bytes]:
     """Report directory ids by (topic id, partition). Returns those to send again. Raises KafkaError."""
-    directories: dict[bytes, dict[bytes, Data.TopicData]] = {}
+    with importing():
+        from klamm.kproto.messages.assign_replicas_to_dirs import (
+            AssignReplicasToDirsRequest,
+            AssignReplicasToDirsResponse,
+        )
+
+    data = AssignReplicasToDirsRequest.DirectoryData
+    directories: dict[bytes, dict[bytes, AssignReplicasToDirsRequest.DirectoryData.TopicData]] = {}
     for (topic_id, index), directory_id in assignments.items():
         topics = directories.setdefault(directory_id, {})
-        topic = topics.setdefault(topic_id, Data.TopicData(topic_id=topic_id, partitions=[]))
-        topic.partitions.append(Data.TopicData.PartitionData(partition_index=index))
-    rows = [Data(id=i, topics=list(topics.values())) for i, topics in directories.items()]
+        topic = topics.setdefault(topic_id, data.TopicData(topic_id=topic_id, partitions=[]))
+        topic.partitions.append(data.TopicData.PartitionData(partition_index=index))
+    rows = [data(id=i, topics=list(topics.values())) for i, topics in directories.items()]
     request = AssignReplicasToDirsRequest(broker_id=node_id, broker_epoch=broker_epoch, directories=rows)
     response = await controller.send(request).future()
     assert isinstance(response, AssignReplicasToDirsResponse)
