@@ -10,7 +10,7 @@ from __future__ import annotations
 import codecs
 import struct
 from collections.abc import Callable, Generator
-from typing import Any
+from typing import Any, Final
 
 from klamm.kproto.codec_source import (
     ELEMENTS_MAX,
@@ -20,6 +20,8 @@ from klamm.kproto.codec_source import (
     STRING_LIMIT,
     TAGS_MAX,
     Source,
+    bad_length,
+    bad_null,
 )
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.fields import MISSING, Field, RecordBytes, Struct, UnknownTags
@@ -58,9 +60,60 @@ def read_uvarint(data: RecordBytes, position: int) -> tuple[int, int]:
 
 def _read_length(data: RecordBytes, position: int) -> tuple[int, int]:
     """Read a compact length plus one. Everything that Kafka's reader treats as null gives a number below 1."""
+    value = data[position]
+    if value > 127 and (byte := data[position + 1]) < 128:  # two bytes: most calls
+        return value + (byte << 7) - 128, position + 2
     value, position = _raw_uvarint(data, position)
     # 2^31 is not null: subtracting one from the smallest int32 gives the largest.
     return (value - (1 << 32) if value > 1 << 31 else value), position
+
+
+def _read_slice(data: RecordBytes, position: int, name: str, is_nullable: bool) -> tuple[RecordBytes | None, int]:
+    """Read a value with a compact length."""
+    length, position = _read_length(data, position)
+    if length < 1:
+        if is_nullable:
+            return None, position
+        raise bad_null(name)
+    end = position + length - 1
+    return data[position:end], end
+
+
+def _read_bytes(data: RecordBytes, position: int, name: str, is_nullable: bool) -> tuple[bytes | None, int]:
+    value, position = _read_slice(data, position, name, is_nullable)
+    return None if value is None else bytes(value), position
+
+
+def _read_string(data: RecordBytes, position: int, name: str, is_nullable: bool) -> tuple[str | None, int]:
+    length = _read_length(data, position)[0] - 1
+    if length > STRING_LIMIT:
+        raise bad_length(name, length)
+    value, position = _read_slice(data, position, name, is_nullable)
+    return None if value is None else str(value, "utf-8", "kafka"), position
+
+
+def _elements(count: int, left_bytes: int, name: str, is_nullable: bool) -> range | None:
+    """Check the number of elements of an array. None: it is null."""
+    if count < 0:
+        if is_nullable:
+            return None
+        raise bad_null(name)
+    if count > left_bytes or count > ELEMENTS_MAX:
+        raise bad_length(name, count)
+    return range(count)
+
+
+def _read_elements(data: RecordBytes, position: int, name: str, is_nullable: bool) -> tuple[range | None, int]:
+    """Read the compact length of an array."""
+    length, position = _read_length(data, position)
+    return _elements(length - 1, len(data) - position, name, is_nullable), position
+
+
+def _read_uuids(data: RecordBytes, position: int, count: int) -> list[bytes]:
+    end = position + 16 * count
+    if end > len(data):
+        raise _short()
+    return [bytes(data[at : at + 16]) for at in range(position, end, 16)]
 
 
 def read_tag_count(data: RecordBytes, position: int) -> tuple[int, int]:
@@ -79,25 +132,19 @@ def _read_unknown_tag(data: RecordBytes, position: int, tag: int, size: int, fou
     return found
 
 
-def _read_tags(data: RecordBytes, position: int, count: int) -> tuple[UnknownTags | None, int]:
-    """Read a tag section without known tags. `count` is its first byte."""
-    if count > 127:
-        count, position = read_tag_count(data, position - 1)
-    found: UnknownTags | None = None
-    for _ in range(count):
-        tag, position = read_uvarint(data, position)
-        size, position = read_uvarint(data, position)
-        found = _read_unknown_tag(data, position, tag, size, found)
-        position += size
-    return found, position
+def _read_tags(struct_: Struct, data: RecordBytes, position: int) -> int:
+    """Read a tag section without known tags."""
+    work = _read_tags_in_steps(struct_, data, position)
+    try:
+        while True:
+            next(work)
+    except StopIteration as done:
+        return done.value  # type: ignore[no-any-return]
 
 
-def _read_tags_in_steps(
-    data: RecordBytes, position: int, count: int
-) -> Generator[None, None, tuple[UnknownTags | None, int]]:
+def _read_tags_in_steps(struct_: Struct, data: RecordBytes, position: int) -> Generator[None, None, int]:
     """`_read_tags` in steps: a request can have thousands of sections with thousands of tags."""
-    if count > 127:
-        count, position = read_tag_count(data, position - 1)
+    count, position = read_tag_count(data, position)
     found: UnknownTags | None = None
     for at in range(count):
         tag, position = read_uvarint(data, position)
@@ -106,7 +153,8 @@ def _read_tags_in_steps(
         position += size
         if not at & STEP_ELEMENTS - 1:
             yield
-    return found, position
+    struct_.unknown_tagged_fields = found  # type: ignore[misc]
+    return position
 
 
 def _short() -> ProtocolError:
@@ -114,19 +162,38 @@ def _short() -> ProtocolError:
 
 
 _SCOPE: dict[str, Any] = {
+    # By the first byte of a compact length: the size of the value with that byte, or the elements of the array.
+    # Null and longer lengths have 0 and None.
+    "SIZES": (*range(128), *[0] * 128),
+    "RANGES": (None, *map(range, range(127)), *[None] * 128),
     "uvarint": read_uvarint,
     "tag_count": read_tag_count,
-    "length": _read_length,
+    "text": codecs.utf_8_decode,
+    "read_string": _read_string,
+    "read_bytes": _read_bytes,
+    "read_slice": _read_slice,
+    "read_elements": _read_elements,
+    "elements": _elements,
+    "uuids": _read_uuids,
     "unknown_tag": _read_unknown_tag,
     "read_tags": _read_tags,
     "read_tags_in_steps": _read_tags_in_steps,
     "short": _short,
     "new": object.__new__,
 }
+_BLOBS: Final = {
+    "string": ("text(b[{}], 'kafka', True)[0]", "read_string(b"),
+    "bytes": ("b'' + b[{}]", "read_bytes(b"),  # several times as fast as bytes()
+    "RecordBytes": ("m[{}]", "read_slice(m"),
+}
+"""The expression for a slice as a value of each type, and the start of the call that reads any compact one."""
 
 
 class Decoder(Source):
-    """Generates `decode(b, p) -> (message, position)`, or a generator function with that result."""
+    """Generates `decode(b, p) -> (message, position)`, or a generator function with that result.
+
+    Slices are not checked: after one that is too long, the next read fails, or the check at the end.
+    """
 
     method = "unpack_from"
 
@@ -134,14 +201,22 @@ class Decoder(Source):
         super().__init__(cls, version, _SCOPE, in_steps)
 
     def compile(self) -> Callable[..., Any]:
-        self.line("e = len(b)")
-        self.line("m = memoryview(b)")
         self.struct_body(self.cls, "o")
         self.flush()
+        self.line("if p > len(b): raise short()")
         self.line("return o, p")
-        if not any("m[p:q]" in line for line in self.lines):
-            del self.lines[1]
-        return self.finish("def decode(b, p):", "except (struct_error, IndexError): raise short() from None")
+        return self._function("def decode(b, p):")
+
+    def _compile_tags(self, cls: type[Struct]) -> Callable[..., Any]:
+        """The function for a tag section of a struct; it returns the position."""
+        self.known_tags(cls, "o")
+        self.line("return p")
+        return self._function("def decode_tags(o, b, p):", cls)
+
+    def _function(self, header: str, part: type[Struct] | None = None) -> Callable[..., Any]:
+        if any("= m[" in line for line in self.lines):
+            self.lines.insert(0, "        m = memoryview(b)")
+        return self.finish(header, "except (struct_error, IndexError): raise short() from None", part)
 
     def flush(self) -> None:
         if self.pending:
@@ -151,42 +226,16 @@ class Decoder(Source):
             self.line(f"p += {size}")
             self.pending = []
 
-    def byte(self, target: str) -> None:
-        if self.pending:
-            self.pending.append(("B", target))
-            self.flush()
-        else:
-            self.line(f"{target} = b[p]")
-            self.line("p += 1")
-
-    def length(self, wide: str, limit: str = "") -> tuple[str, str]:
-        """Emit code that reads a length into `n`. Returns the expressions for null and for the length."""
-        if self.flexible:
-            self.byte("n")
-            self.line("if n > 127:")
-            self.line("    n, p = length(b, p - 1)")
-            if limit:
-                self.line(f"    if n - 1 > {limit}")
-            return "n < 1", "n - 1"
-        self.pending.append((wide, "n"))
-        self.flush()  # an int16 cannot exceed the limit of a string
-        return "n < 0", "n"
-
     def struct_body(self, cls: type[Struct], obj: str) -> None:
         self.line(f"{obj} = new({self.constant('C', cls)})")
-        tagged = []
+        self.line(f"{obj}.unknown_tagged_fields = None")
         for field in cls.__schema__.fields:
-            target = f"{obj}.{field.name}"
-            if field.tagged_in(self.version) and self.flexible:
-                tagged.append(field)
-            elif field.exists_in(self.version):
-                self.field(field, target)
+            if field.exists_in(self.version) and not (self.flexible and field.tagged_in(self.version)):
+                self.field(field, f"{obj}.{field.name}")
             else:
-                self.default(field, target)
+                self.default(field, f"{obj}.{field.name}")
         if self.flexible:
-            self.tag_section(cls, tagged, obj)
-        else:
-            self.line(f"{obj}.unknown_tagged_fields = None")
+            self.tag_section(cls, obj)
 
     def default(self, field: Field, target: str) -> None:
         if type(field.default) is list:
@@ -198,41 +247,41 @@ class Decoder(Source):
         else:
             self.line(f"{target} = {self.constant('D', field.default)}")
 
-    def tag_section(self, cls: type[Struct], tagged: list[Field], obj: str) -> None:
-        for field in tagged:
-            self.default(field, f"{obj}.{field.name}")
-        later = [f for f in cls.__schema__.fields if f.tag >= 0 and f not in tagged]
-        self.byte("k")
-        self.line("if k:")
+    def tag_section(self, cls: type[Struct], obj: str) -> None:
+        self.flush()
+        self.line("if b[p]:")
         self.depth += 1
-        if tagged or later:
-            self.known_tags(tagged, later, f"{obj}.unknown_tagged_fields")
+        if all(field.tag < 0 for field in cls.__schema__.fields):
+            self.line(f"p = {'yield from read_tags_in_steps' if self.in_steps else 'read_tags'}({obj}, b, p)")
+        elif self.in_steps:
+            self.known_tags(cls, obj)
         else:
-            call = "yield from read_tags_in_steps" if self.in_steps else "read_tags"
-            self.line(f"{obj}.unknown_tagged_fields, p = {call}(b, p, k)")
+            message, version = self.cls, self.version
+            self.line(f"p = {self.later(lambda: Decoder(message, version)._compile_tags(cls))}({obj}, b, p)")
         self.depth -= 1
-        self.line(f"else: {obj}.unknown_tagged_fields = None")
+        self.line("else: p += 1")
 
-    def known_tags(self, tagged: list[Field], later: list[Field], unknown: str) -> None:
-        obj = unknown.rpartition(".")[0]
-        self.line("if k > 127: k, p = tag_count(b, p - 1)")
-        self.line(f"{unknown} = None")
+    def known_tags(self, cls: type[Struct], obj: str) -> None:
+        unknown = f"{obj}.unknown_tagged_fields"
+        self.line("k, p = tag_count(b, p)")
         self.line("for _ in range(k):")
         self.depth += 1
         self.count_element()
         self.line("t, p = uvarint(b, p)")
         self.line("z, p = uvarint(b, p)")
         word = "if"
-        for field in tagged:
+        # Two fields can have the same tag in different versions.
+        for field in sorted(cls.__schema__.fields, key=lambda field: not field.tagged_in(self.version)):
+            if field.tag < 0:
+                continue
             self.line(f"{word} t == {field.tag}:")
             self.depth += 1
-            self.field(field, f"{obj}.{field.name}", tagged=True)
-            self.flush()
+            if field.tagged_in(self.version):
+                self.field(field, f"{obj}.{field.name}", tagged=True)
+                self.flush()
+            else:
+                self.line(f"raise ProtocolError('tag {field.tag} is not valid for version {self.version}')")
             self.depth -= 1
-            word = "elif"
-        for field in later:
-            self.line(f"{word} t == {field.tag}:")
-            self.line(f"    raise ProtocolError('tag {field.tag} is not valid for version {self.version}')")
             word = "elif"
         self.line("else:")
         self.line(f"    {unknown} = unknown_tag(b, p, t, z, {unknown})")
@@ -260,45 +309,52 @@ class Decoder(Source):
         return 1
 
     def blob(self, field: Field, target: str) -> None:
-        flexible, self.flexible = self.flexible, self.flexible and field.flexible
-        if field.type == "string":
-            test, length = self.length("h", f"{STRING_LIMIT}: raise bad_length({field.name!r}, n - 1)")
-        else:
-            test, length = self.length("i")
-        self.flexible = flexible
-        opened = self.open_null_case(field, target, test)
-        self.line(f"q = p + {length}")
-        self.line("if q > e: raise short()")
-        if field.type == "string":
-            self.line(f"{target} = str(b[p:q], 'utf-8', 'kafka')")
-        elif field.type == "bytes":
-            self.line(f"{target} = bytes(b[p:q])")
-        else:
-            self.line(f"{target} = m[p:q]")
-        self.line("p = q")
+        value, read = _BLOBS[field.type]
+        if self.flexible and field.flexible:
+            is_nullable = field.nullable_in(self.version)
+            self.flush()
+            self.line(f"if n := SIZES[b[p]]: {target} = {value.format('p + 1:(p := p + n)')}")
+            if is_nullable:
+                self.line(f"elif not b[p]: {target} = None; p += 1")
+            self.line(f"else: {target}, p = {read}, p, {field.name!r}, {is_nullable})")
+            return
+        self.pending.append(("h" if field.type == "string" else "i", "n"))  # an int16 cannot exceed a string's limit
+        self.flush()
+        opened = self.open_null_case(field, target, "n < 0")
+        self.line(f"{target} = {value.format('p:(p := p + n)')}")
         self.depth -= opened
 
+    def array_range(self, field: Field) -> None:
+        """Emit code that reads the length of an array as the range `r`; None for null."""
+        is_nullable = field.nullable_in(self.version)
+        if self.flexible:
+            self.flush()
+            self.line("r = RANGES[b[p]]; p += 1")
+            is_long = "r is None and b[p - 1]" if is_nullable else "r is None"
+            self.line(f"if {is_long}: r, p = read_elements(b, p - 1, {field.name!r}, {is_nullable})")
+        else:
+            self.pending.append(("i", "n"))
+            self.flush()
+            self.line(f"r = RANGES[n + 1] if 0 <= n < 127 else elements(n, len(b) - p, {field.name!r}, {is_nullable})")
+
     def array(self, field: Field, target: str) -> None:
-        test, length = self.length("i")
-        opened = self.open_null_case(field, target, test)
-        if length != "n":
-            self.line(f"n = {length}")
-        self.line(f"if n > e - p or n > {ELEMENTS_MAX}: raise bad_length({field.name!r}, n)")
+        self.array_range(field)
+        opened = self.open_null_case(field, target, "r is None") if field.nullable_in(self.version) else 0
+        if field.type in FIXED:
+            self.line("n = len(r)")
         if field.type in FIXED and self.in_steps:
             self.numbers_in_steps(FIXED[field.type], target)
         elif field.type == "uuid":
-            self.line("q = p + n * 16")
-            self.line("if q > e: raise short()")
-            self.line(f"{target} = [bytes(b[i:i + 16]) for i in range(p, q, 16)]")
-            self.line("p = q")
+            self.line(f"{target} = uuids(b, p, n)")
+            self.line("p += n * 16")
         elif field.type in FIXED:
             code = FIXED[field.type]
-            self.line(f"{target} = list({self.array_layouts(code)}[n](b, p)) if n else []")
+            self.line(f"{target} = [*{self.array_layouts(code)}[n](b, p)]")
             self.line(f"p += n * {struct.calcsize('>' + code)}")
         else:
             out, item = self.fresh("a"), self.fresh("o")
             self.line(f"{target} = {out} = []")
-            self.line("for _ in range(n):")
+            self.line("for _ in r:")
             self.depth += 1
             self.count_element()
             if field.struct is not None:
@@ -317,9 +373,7 @@ class Decoder(Source):
         self.line("while n:")
         self.line(f"    s = min(n, {STEP_NUMBERS})")
         if code == FIXED["uuid"]:
-            self.line("    q = p + s * 16")
-            self.line("    if q > e: raise short()")
-            self.line(f"    {out} += [bytes(b[i:i + 16]) for i in range(p, q, 16)]")
+            self.line(f"    {out} += uuids(b, p, s)")
         else:
             self.line(f"    {out} += {self.array_layouts(code)}[s](b, p)")
         self.line(f"    p += s * {width}")
@@ -331,8 +385,7 @@ class Decoder(Source):
         opened = 0
         if field.nullable_in(self.version):
             if tagged:
-                self.byte("n")
-                self.line("if n > 127: n, p = uvarint(b, p - 1)")
+                self.line("n, p = uvarint(b, p)")
                 opened = self.open_null_case(field, target, "n == 0")
             else:
                 self.pending.append(("b", "n"))

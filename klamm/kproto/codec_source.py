@@ -1,7 +1,10 @@
 """The common parts of the code generators for decoders and encoders: formats, errors, and `Source`.
 
-Generated code uses short names: `b` data, `p` position, `e` end, `o` message, `w` function that appends a chunk, `n`
-length, `c` number of elements. It is added to `linecache`, so tracebacks and debuggers show it.
+Generated code uses short names: `b` data, `p` position, `o` message, `n` length, `r` range of
+an array, `c` number of elements. It is added to `linecache`, so tracebacks and debuggers show it.
+
+Compiling is part of the start, and takes time for each word. So only the usual cases are in the generated code: long
+values call a function, and the code for tagged fields is compiled when a message has one.
 """
 
 from __future__ import annotations
@@ -34,11 +37,6 @@ STEP_ELEMENTS = 128
 """Elements of arrays between two yields; a power of 2."""
 STEP_NUMBERS = 16384
 """The same for arrays of numbers, which are read and written many at a time."""
-
-
-def cut_message(text: bytes) -> bytes:
-    """Truncate an error message in UTF-8 that is too long for its field."""
-    return text[: STRING_LIMIT - 3].decode("utf-8", "ignore").encode() + b"..."
 
 
 def bad_null(name: str) -> ProtocolError:
@@ -84,7 +82,6 @@ class Source:
             "ProtocolError": ProtocolError,
             "bad_null": bad_null,
             "bad_length": bad_length,
-            "cut_message": cut_message,
             "struct_error": struct.error,
             **scope,
         }
@@ -124,13 +121,28 @@ class Source:
         known = self._arrays.setdefault((self.method, code), ArrayLayouts(self.method, code))
         return self.constant("L", known)
 
-    def finish(self, header: str, last: str) -> Callable[..., Any]:
-        """Compile the lines between `header` and `last`, its `except` clause. Returns the function."""
+    def later(self, compile_: Callable[[], Callable[..., Any]]) -> str:
+        """The name of a function that is compiled when it is first called."""
+        name, scope = self.fresh("T"), self.scope
+
+        def first_call(*arguments: Any) -> Any:
+            scope[name] = compile_()
+            return scope[name](*arguments)
+
+        scope[name] = first_call
+        return name
+
+    def finish(self, header: str, last: str, part: type[Struct] | None = None) -> Callable[..., Any]:
+        """Compile the lines between `header` and `last`, its `except` clause. Returns the function.
+
+        `part`: the struct that it is for, if that is not the message.
+        """
         name = header[4 : header.index("(")]
         begin = ["    c = 0", "    if c: yield"] if self.in_steps else []
         source = "\n".join([header, *begin, "    try:", *self.lines, f"    {last}", ""])
         how = " in steps" if self.in_steps else ""
-        file = f"<klamm {name}{how} {self.cls.__module__}.{self.cls.__name__} v{self.version}>"
+        of = "" if part is None or part is self.cls else f" {part.__name__}"
+        file = f"<klamm {name}{how} {self.cls.__module__}.{self.cls.__name__}{of} v{self.version}>"
         linecache.cache[file] = (len(source), None, source.splitlines(True), file)
         exec(compile(source, file, "exec"), self.scope)
         return self.scope[name]  # type: ignore[no-any-return]

@@ -1,4 +1,5 @@
-"""Generates the encoder of a message version: adjacent fixed-width fields are one `struct` call, arrays are loops.
+"""Generates the encoder of a message version: adjacent fixed-width fields are one `struct` call, arrays are loops,
+and all chunks between two loops are added as one tuple.
 
 As in Kafka, the encoder refuses a value for a field that the version lacks, unless it is the default or the field is
 ignorable. It also refuses values of another type.
@@ -7,13 +8,14 @@ ignorable. It also refuses values of another type.
 from __future__ import annotations
 
 from collections.abc import Callable
+from struct import error as struct_error
 from typing import Any
 
-from klamm.kproto.codec_source import FIXED, STEP_NUMBERS, STRING_LIMIT, Source
+from klamm.kproto.codec_source import FIXED, STEP_NUMBERS, STRING_LIMIT, Source, bad_length, bad_null
 from klamm.kproto.errors import ProtocolError
-from klamm.kproto.fields import Field, RecordBytes, Struct, UnknownTags
+from klamm.kproto.fields import MISSING, Field, Struct, UnknownTags
 
-_BYTES = [bytes((i,)) for i in range(128)]
+_BYTES = [bytes((i,)) for i in range(256)]
 
 
 class UnsupportedField(ProtocolError):
@@ -24,6 +26,8 @@ def write_uvarint(value: int) -> bytes:
     """Encode `value`, which is not negative, as an unsigned varint."""
     if value < 128:
         return _BYTES[value]
+    if value < 16384:
+        return _BYTES[value & 0x7F | 0x80] + _BYTES[value >> 7]
     out = bytearray()
     while value > 127:
         out.append(value & 0x7F | 0x80)
@@ -32,19 +36,38 @@ def write_uvarint(value: int) -> bytes:
     return bytes(out)
 
 
-def _write_tags(known: list[tuple[int, list[RecordBytes]]] | None, unknown: UnknownTags | None) -> bytes:
+class _Lengths(dict[int, bytes]):
+    """Length -> its compact form. Raises OverflowError above `limit`."""
+
+    __slots__ = ("_limit",)
+
+    def __init__(self, limit: int) -> None:
+        super().__init__(enumerate(_BYTES[1:128]))
+        self._limit = limit
+
+    def __missing__(self, length: int) -> bytes:
+        if length > self._limit:
+            raise OverflowError(f"a length of {length}")
+        return write_uvarint(length + 1)
+
+
+def _cut_message(text: str) -> bytes:
+    """Encode an error message, and truncate it if it is too long for its field: it can quote long input."""
+    data = text.encode()
+    return data if len(data) <= STRING_LIMIT else data[: STRING_LIMIT - 3].decode("utf-8", "ignore").encode() + b"..."
+
+
+def _write_tags(fields: UnknownTags, unknown: UnknownTags | None) -> bytes:
     """Encode a tag section: known and unknown tagged fields, in ascending order."""
-    both = list(known or ())
-    for tag, data in unknown or ():
-        both.append((tag, [data]))
-    parts: list[RecordBytes] = [write_uvarint(len(both))]
+    if unknown:
+        fields += unknown
+    parts = [write_uvarint(len(fields))]
     last = -1
-    for tag, chunks in both:
+    for tag, data in fields:
         if tag <= last or tag >= 0x7FFFFFFF:
             raise ProtocolError(f"invalid tag {tag} after tag {last}: tags must be ascending and below 2147483647")
         last = tag
-        parts.append(write_uvarint(tag) + write_uvarint(sum(len(c) for c in chunks)))
-        parts.extend(chunks)
+        parts += write_uvarint(tag), write_uvarint(len(data)), data
     return b"".join(parts)
 
 
@@ -59,79 +82,105 @@ def _missing_field(name: str, version: int) -> UnsupportedField:
     return UnsupportedField(f"{name} does not exist in version {version}: leave it at its default")
 
 
-def _unwritable(message: Struct, cause: Exception) -> ProtocolError:
-    return ProtocolError(f"cannot encode {type(message).__name__}: {cause}")
+def _unwritable(variables: dict[str, Any], version: int, cause: Exception) -> ProtocolError:
+    """Why an encoder has failed. It checks nothing for null or length; its `variables` have the current structs."""
+    for struct in reversed([each for each in variables.values() if isinstance(each, Struct)]):
+        for field in struct.__schema__.fields:
+            if field.exists_in(version) and (error := _invalid(field, getattr(struct, field.name, ""), version)):
+                return error
+    return ProtocolError(f"cannot encode {type(variables['o']).__name__}: {cause}")
+
+
+def _invalid(field: Field, value: Any, version: int) -> ProtocolError | None:
+    if value is None:
+        return None if field.nullable_in(version) else bad_null(field.name)
+    if field.type != "string" or field.name.endswith("error_message"):
+        return None
+    for text in value if type(value) is list else (value,):
+        if text is None:
+            return bad_null(field.name)
+        if isinstance(text, str) and (length := len(text.encode(errors="replace"))) > STRING_LIMIT:
+            return bad_length(field.name, length)
+    return None
 
 
 _SCOPE: dict[str, Any] = {
-    "B": _BYTES,
-    "uvarint": write_uvarint,
+    "LENGTH": _Lengths(0xFFFFFFFE),
+    "STRING": _Lengths(STRING_LIMIT),
+    "REFUSED": (struct_error, UnicodeEncodeError, TypeError, AttributeError, OverflowError),
+    "cut_message": _cut_message,
     "write_tags": _write_tags,
     "write_uuids": _write_uuids,
     "missing_field": _missing_field,
     "unwritable": _unwritable,
 }
+_ZERO = r"b'\0'"
 
 
 class Encoder(Source):
-    """Generates `encode(o, parts)`. `w` appends a chunk to the innermost list of parts."""
+    """Generates `encode(o, parts)`. `chunks` are the expressions for the next parts, before the `pending` fields."""
 
     method = "pack"
 
     def __init__(self, cls: type[Struct], version: int, in_steps: bool = False) -> None:
         super().__init__(cls, version, _SCOPE, in_steps)
+        self.chunks: list[str] = []
 
     def compile(self, struct_: type[Struct]) -> Callable[..., Any]:
         """Compile the encoder of the message, or of one of its structs."""
-        self.line("w = parts.append")
         self.struct_body(struct_, "o")
         self.flush()
-        refused = "(struct_error, UnicodeEncodeError, TypeError, AttributeError, OverflowError)"
-        return self.finish("def encode(o, parts):", f"except {refused} as x: raise unwritable(o, x) from x")
+        return self._function("def encode(o, parts):", struct_)
 
-    def flush(self, pad: bool = False) -> None:
-        """Emit the pending fields. `pad` adds a zero byte."""
-        if pad and not self.pending:
-            self.line("w(b'\\0')")
-        elif self.pending:
-            name, _ = self.layout([f for f, _ in self.pending] + (["x"] if pad else []))
-            self.line(f"w({name}({', '.join(x for _, x in self.pending)}))")
+    def _compile_tags(self, cls: type[Struct], tagged: list[Field]) -> Callable[..., Any]:
+        """The function that returns the tag section of a struct."""
+        self.line("t = []")
+        for field in sorted(tagged, key=lambda f: f.tag):
+            source = f"o.{field.name}"
+            self.line(f"if not ({self.is_default(field, source)}):")
+            self.depth += 1
+            if field.type in FIXED and not field.array:
+                self.line(f"t.append(({field.tag}, {self.layout([FIXED[field.type]])[0]}({source})))")
+            else:
+                self.line("parts = []")
+                self.field(field, source, tagged=True)
+                self.flush()
+                self.line(f"t.append(({field.tag}, b''.join(parts)))")
+            self.depth -= 1
+        self.line("return write_tags(t, o.unknown_tagged_fields)")
+        return self._function("def encode_tags(o):", cls)
+
+    def _function(self, header: str, part: type[Struct]) -> Callable[..., Any]:
+        return self.finish(header, f"except REFUSED as x: raise unwritable(locals(), {self.version}, x) from x", part)
+
+    def chunk(self, *expressions: str) -> None:
+        """Add parts after the pending fields."""
+        if self.pending:
+            name, _ = self.layout([f for f, _ in self.pending])
+            self.chunks.append(f"{name}({', '.join(x for _, x in self.pending)})")
             self.pending = []
+        self.chunks += expressions
 
-    def varint(self, value: str, refuse_above: str = "") -> None:
-        """Emit the pending fields and an unsigned varint, mostly one byte. `refuse_above`: a limit and its error."""
-        saved = self.pending
-        self.line(f"if {value} < 128:")
-        self.depth += 1
-        if saved:
-            self.pending = [*saved, ("B", value)]
-            self.flush()
-        else:
-            self.line(f"w(B[{value}])")
-        self.depth -= 1
-        self.line("else:")
-        self.depth += 1
-        if refuse_above:
-            self.line(f"if {value} > {refuse_above}")
-        self.pending = saved
-        self.flush()
-        self.line(f"w(uvarint({value}))")
-        self.depth -= 1
+    def flush(self) -> None:
+        """Emit the statement for the chunks and the pending fields."""
+        self.chunk()
+        if len(self.chunks) == 1:
+            self.line(f"parts.append({self.chunks[0]})")
+        elif self.chunks:
+            self.line(f"parts += {', '.join(self.chunks)}")
+        self.chunks = []
 
-    def length(self, wide: str, of: str, refuse_above: str = "") -> None:
-        if self.flexible:
-            self.line(f"n = len({of}) + 1")
-            self.varint("n", refuse_above)
+    def length(self, field: Field, source: str, name: str) -> str:
+        """Add the length of bytes or an array, which is kept as `name`. Returns the expression for its content."""
+        if not field.nullable_in(self.version):
+            null, length = "", f"len({name} := {source})"
         else:
-            self.pending.append((wide, f"len({of})"))  # fails for a string that is too long
-            self.flush()
-
-    def null_length(self, wide: str) -> None:
-        if self.flexible:
-            self.flush(pad=True)
+            null, length = f" if ({name} := {source}) is None else ", f"len({name})"
+        if self.flexible and (field.flexible or field.array):
+            self.chunk(f"{null and _ZERO}{null}LENGTH[{length}]")
         else:
-            self.pending = [*self.pending, (wide, "-1")]
-            self.flush()
+            self.pending.append(("i", f"{null and '-1'}{null}{length}"))
+        return f"({name} or b'')" if null else name
 
     def struct_body(self, cls: type[Struct], obj: str) -> None:
         tagged = []
@@ -147,7 +196,7 @@ class Encoder(Source):
         if not self.flexible:
             self.line(f"if {obj}.unknown_tagged_fields: raise missing_field('a tagged field', {self.version})")
         else:
-            self.tag_section(tagged, obj)
+            self.tag_section(cls, tagged, obj)
 
     def is_default(self, field: Field, source: str) -> str:
         if type(field.default) is list:
@@ -161,34 +210,20 @@ class Encoder(Source):
             return f"{source} is {self.constant('D', field.shared_default)} or {equal}" if field.tag >= 0 else equal
         return f"{source} == {self.constant('D', field.default)}"
 
-    def tag_section(self, tagged: list[Field], obj: str) -> None:
-        saved, self.pending = self.pending, []
-        tags = self.fresh("t") if tagged else "None"
-        if tagged:
-            self.line(f"{tags} = None")
-        for field in sorted(tagged, key=lambda f: f.tag):
-            source = f"{obj}.{field.name}"
-            self.line(f"if not ({self.is_default(field, source)}):")
-            self.depth += 1
-            outer, inner = self.fresh("w"), self.fresh("c")
-            self.line(f"{outer} = w; {inner} = []; w = {inner}.append")
-            self.field(field, source, tagged=True)
-            self.flush()
-            self.line(f"if {tags} is None: {tags} = []")
-            self.line(f"{tags}.append(({field.tag}, {inner}))")
-            self.line(f"w = {outer}")
-            self.depth -= 1
-        self.line(f"if {tags} or {obj}.unknown_tagged_fields:" if tagged else f"if {obj}.unknown_tagged_fields:")
-        self.depth += 1
-        self.pending = list(saved)
-        self.flush()
-        self.line(f"w(write_tags({tags}, {obj}.unknown_tagged_fields))")
-        self.depth -= 1
-        self.line("else:")
-        self.depth += 1
-        self.pending = saved
-        self.flush(pad=True)
-        self.depth -= 1
+    def tag_section(self, cls: type[Struct], tagged: list[Field], obj: str) -> None:
+        unknown = f"{obj}.unknown_tagged_fields"
+        if not tagged:
+            self.chunk(f"write_tags([], {unknown}) if {unknown} else {_ZERO}")
+            return
+        defaults = [
+            f"{obj}.{field.name} is {self.constant('D', field.shared_default)}"  # the function knows equal ones
+            if field.default is MISSING
+            else self.is_default(field, f"{obj}.{field.name}")
+            for field in tagged
+        ]
+        message, version = self.cls, self.version
+        function = self.later(lambda: Encoder(message, version)._compile_tags(cls, tagged))
+        self.chunk(f"{_ZERO} if {' and '.join(defaults)} and not {unknown} else {function}({obj})")
 
     def field(self, field: Field, source: str, tagged: bool = False) -> None:
         if field.array:
@@ -197,72 +232,54 @@ class Encoder(Source):
             self.inline_struct(field, source, tagged)
         elif field.type in FIXED:
             self.pending.append((FIXED[field.type], source))
+        elif field.type == "string":
+            self.string(field, source)
         else:
-            self.blob(field, source)
+            self.chunk(self.length(field, source, "s"))
 
-    def open_null_case(self, field: Field, value: str, wide: str) -> int:
-        """Emit the branch for null and begin the branch for other values. Returns the number of new levels."""
-        if not field.nullable_in(self.version):
-            self.line(f"if {value} is None: raise bad_null({field.name!r})")
-            return 0
-        saved = self.pending
-        self.line(f"if {value} is None:")
-        self.depth += 1
-        self.pending = list(saved)
-        self.null_length(wide)
-        self.depth -= 1
-        self.pending = saved
-        self.line("else:")
-        self.depth += 1
-        return 1
-
-    def blob(self, field: Field, source: str) -> None:
-        flexible, self.flexible = self.flexible, self.flexible and field.flexible
-        wide = "h" if field.type == "string" else "i"
-        self.line(f"s = {source}")
-        opened = self.open_null_case(field, "s", wide)
-        if field.type == "string":
-            self.line("s = s.encode()")
-            if field.name.endswith("error_message"):  # it can quote long input
-                self.line(f"if len(s) > {STRING_LIMIT}: s = cut_message(s)")
-            self.length(wide, "s", f"{STRING_LIMIT + 1}: raise bad_length({field.name!r}, n - 1)")
+    def string(self, field: Field, source: str) -> None:
+        is_compact, is_nullable = self.flexible and field.flexible, field.nullable_in(self.version)
+        text = "s" if is_nullable else source
+        length = (
+            f"len(s := cut_message({text}))" if field.name.endswith("error_message") else f"len(s := {text}.encode())"
+        )
+        if is_nullable and is_compact:
+            self.chunk(f"{_ZERO} if (s := {source}) is None else STRING[{length}] + s")
+        elif is_nullable:
+            self.chunk(rf"b'\xff\xff' if (s := {source}) is None else {self.layout(['h'])[0]}({length}) + s")
+        elif is_compact:
+            self.chunk(f"STRING[{length}]", "s")
         else:
-            self.length(wide, "s")
-        self.line("w(s)")
-        self.depth -= opened
-        self.flexible = flexible
+            self.pending.append(("h", length))  # fails for a string that is too long
+            self.chunk("s")
 
     def array(self, field: Field, source: str) -> None:
-        items = self.fresh("a")
-        self.line(f"{items} = {source}")
-        opened = self.open_null_case(field, items, "i")
-        self.length("i", items)
+        items = self.length(field, source, self.fresh("a"))
         if field.type == "uuid":
-            self.line(f"w(write_uuids({field.name!r}, {items}))")
+            self.chunk(f"write_uuids({field.name!r}, {items})")
         elif field.type in FIXED and self.in_steps:
+            self.flush()
             self.line(f"for i in range(0, len({items}), {STEP_NUMBERS}):")
             self.line("    if i: yield")
             self.line(f"    s = {items}[i:i + {STEP_NUMBERS}]")
-            self.line(f"    w({self.array_layouts(FIXED[field.type])}[len(s)](*s))")
+            self.line(f"    parts.append({self.array_layouts(FIXED[field.type])}[len(s)](*s))")
         elif field.type in FIXED:
-            self.line(f"w({self.array_layouts(FIXED[field.type])}[len({items})](*{items}))")
+            self.chunk(f"{self.array_layouts(FIXED[field.type])}[len({items})](*{items})")
         else:
             self.loop(field, items)
-        self.depth -= opened
 
     def loop(self, field: Field, items: str) -> None:
         item = self.fresh("o")
+        self.flush()
         self.line(f"for {item} in {items}:")
         self.depth += 1
         self.count_element()
         if field.encoded or (self.in_steps and field.struct is not None):
-            self.line(f"if type({item}) is bytes:")
-            self.line(f"    w({item})")
-            self.line("    continue")
+            self.line(f"if type({item}) is bytes: parts.append({item}); continue")
         if field.struct is not None:
             self.struct_body(field.struct, item)
         else:
-            self.blob(field.element(), item)
+            self.field(field.element(), item)
         self.flush()
         self.depth -= 1
 
@@ -274,15 +291,10 @@ class Encoder(Source):
             self.line(f"if {item} is None: raise bad_null({field.name!r})")
             self.struct_body(field.struct, item)
             return
-        saved = self.pending
-        self.line(f"if {item} is None:")
-        self.depth += 1
-        self.pending = [*saved, ("b", "0" if tagged else "-1")]
+        self.pending.append(("b", f"{0 if tagged else -1} if {item} is None else 1"))
         self.flush()
-        self.depth -= 1
-        self.line("else:")
+        self.line(f"if {item} is not None:")
         self.depth += 1
-        self.pending = [*saved, ("b", "1")]
         self.struct_body(field.struct, item)
         self.flush()
         self.depth -= 1

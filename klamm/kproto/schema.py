@@ -12,7 +12,8 @@ imported and compiled when first used (`codec.py`).
 
 from __future__ import annotations
 
-from typing import Self
+from collections.abc import Callable
+from typing import Any, Self
 
 from klamm.kproto.fields import MISSING as MISSING
 from klamm.kproto.fields import PRIMITIVES as PRIMITIVES
@@ -44,18 +45,12 @@ class Message(Struct):
     def encode(self, version: int) -> bytes:
         """Encode the body. Raises ProtocolError for a value that `version` cannot represent."""
         parts: list[RecordBytes] = []
-        self.encode_to(parts, version)
+        (self.__schema__.encoders.get(version) or _encoder(type(self), version))(self, parts)
         return b"".join(parts)
 
     def encode_to(self, parts: list[RecordBytes], version: int) -> None:
         """Append the body's chunks to `parts`. `records` fields are not copied."""
-        schema = self.__schema__
-        encoder = schema.encoders.get(version)
-        if encoder is None:
-            from klamm.kproto.codec import compile_encoder
-
-            encoder = compile_encoder(type(self), version)
-        encoder(self, parts)
+        (self.__schema__.encoders.get(version) or _encoder(type(self), version))(self, parts)
 
     @classmethod
     def decode(cls, data: RecordBytes, version: int) -> Self:
@@ -65,10 +60,16 @@ class Message(Struct):
     @classmethod
     def decode_from(cls, data: RecordBytes, position: int, version: int) -> tuple[Self, int]:
         """Decode a body at `position`. Returns it and the position after it. Raises ProtocolError."""
-        schema = cls.__schema__
-        decoder = schema.decoders.get(version)
-        if decoder is None:
-            from klamm.kproto.codec import compile_decoder
+        return (cls.__schema__.decoders.get(version) or _decoder(cls, version))(data, position)  # type: ignore[no-any-return]
 
-            decoder = compile_decoder(cls, version)
-        return decoder(data, position)  # type: ignore[no-any-return]
+
+def _encoder(cls: type[Message], version: int) -> Callable[..., Any]:
+    from klamm.kproto.codec import compile_encoder
+
+    return compile_encoder(cls, version)
+
+
+def _decoder(cls: type[Message], version: int) -> Callable[..., Any]:
+    from klamm.kproto.codec import compile_decoder
+
+    return compile_decoder(cls, version)

@@ -343,5 +343,5 @@ def test_tracebacks_show_the_generated_code() -> None:
         HeartbeatRequest.decode(b"\x00", 4)
     shown = "".join(traceback.format_exception(caught.value))
     assert "<klamm decode klamm.kproto.messages.heartbeat.HeartbeatRequest v4>" in shown
-    assert "bad_null('group_id')" in shown
+    assert "read_string(b, p, 'group_id', False)" in shown
     assert linecache.getline("<klamm decode klamm.kproto.messages.heartbeat.HeartbeatRequest v4>", 1).startswith("def")
