@@ -74,7 +74,9 @@ _new = tuple.__new__
 
 def _load_crc32c(data: RecordBytes, value: int = 0) -> int:
     global crc32c
-    if (library := codecs.library("crc32c")) is None:
+    from klamm.kproto.crc32c_library import extension
+
+    if (library := extension() or codecs.library("crc32c")) is None:
         from klamm.kproto.crc32c_fallback import crc32c as loaded
     else:
         loaded = library.crc32c
@@ -84,7 +86,7 @@ def _load_crc32c(data: RecordBytes, value: int = 0) -> int:
 
 crc32c: Callable[..., int] = native.c.crc32c if native.IS_ON and native.c.HAS_FAST_CRC32C else _load_crc32c
 """CRC-32C of data, continuing from an earlier value. Call it as `records.crc32c`: without native code the first call
-replaces it with the library's function, because importing the library takes longer than importing all of kproto."""
+replaces it with the library's function, so that a program without batches does not load the library."""
 
 
 def batches(buffer: RecordBytes) -> Iterator[Batch]:

@@ -216,8 +216,9 @@ def test_importing_loads_no_codec() -> None:
         "slow = {'crc32c', 'lz4', 'zstandard', 'cramjam', 'zlib', 'dataclasses', 'asyncio', 'logging'}\n"
         "assert not slow & set(sys.modules), slow & set(sys.modules)\n"
         "r.build_batch([r.Record(0, 0, None, None)])\n"
-        "assert 'lz4' not in sys.modules\n"
-        "assert ('crc32c' in sys.modules) is not (r.native.IS_ON and r.native.c.HAS_FAST_CRC32C == 1)\n"
+        "assert r._load_crc32c(b'123456789') == 0xE3069283 and r.crc32c.__module__.endswith('_crc32c')\n"
+        "assert not slow & set(sys.modules), slow & set(sys.modules)\n"
+        "import crc32c; assert crc32c.crc32c(b'123456789') == 0xE3069283\n"
     )
     root = Path(klamm.__file__).parents[1]
     subprocess.run([sys.executable, "-c", code], cwd=root, check=True)

@@ -3,7 +3,7 @@
 `pytest -p tests.kproto.without_libraries` does that for a whole run.
 """
 
-from klamm.kproto import compression
+from klamm.kproto import compression, crc32c_library
 
 installed = compression.library
 
@@ -14,3 +14,4 @@ def library(name):
 
 def pytest_configure():
     compression.library = library
+    crc32c_library.extension = lambda: None
