@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
-from compat.bench.brokers import ON_DISK
+from compat.bench.brokers import ON_DISK, Klamm
 from compat.bench.first_record import until_served
 from compat.bench.metrics import GROWTH_SIZES
 from compat.bench.side import Side
@@ -121,8 +121,13 @@ class Growth(Subject):
 
     def measure(self, side: Side, length: Length) -> Figures:
         figures = {}
-        for size in GROWTH_SIZES:
-            with started(side.make()) as target:
+        # The largest size takes seconds, which vary little: it is only in the first round.
+        for size in GROWTH_SIZES[:-1] if side.state.get(self.name) else GROWTH_SIZES:
+            side.state[self.name] = True
+            target = side.make()
+            assert isinstance(target, Klamm)
+            target.overrides["message.max.bytes"] = "16000000"  # a classic group is stored in one record
+            with started(target):
                 own = side.beside(target)
                 self._cpu_s(own, _FIRST_SIZE)
                 figures[f"growth_{self._cpu_s.__name__}_{size}_ms"] = self._cpu_s(own, size) * 1e3
