@@ -63,19 +63,21 @@ def fetch_response(
     followers, which get none.
     """
     topics: list[Topic] = []
-    last: Topic | None = None
     name: str | bytes | None = None
     lost: list[tuple[Want, Data]] = []
     for want, data in results:
-        if last is None or want.topic != name:
-            name = want.topic
-            last = Topic(topic_id=name, partitions=[]) if isinstance(name, bytes) else Topic(topic=name, partitions=[])
-            topics.append(last)
-        last.partitions.append(data)
+        if want.topic != name:
+            name, rows = want.topic, [data]
+            topics.append(
+                Topic(topic=name, partitions=rows) if isinstance(name, str) else Topic(topic_id=name, partitions=rows)
+            )
+        else:
+            rows.append(data)
         want.high_watermark, want.log_start_offset = data.high_watermark, data.log_start_offset
-        if data.records and client is not None and want.replica is not None:
-            want.replica.bytes_out += len(data.records)
-        if data.error_code and data.error_code in _WRONG_BROKER:
+        if data.records:
+            if client is not None and want.replica is not None:
+                want.replica.bytes_out += len(data.records)
+        elif data.error_code and data.error_code in _WRONG_BROKER:
             lost.append((want, data))
     response = FetchResponse(session_id=session_id, responses=topics)
     if lost and version >= _LEADERS_SINCE:

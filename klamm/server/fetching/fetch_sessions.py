@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.messages.fetch import FetchRequest
 from klamm.runtime.entropy import Entropy
 from klamm.runtime.steps import Work, in_parts
 
 if TYPE_CHECKING:
+    from klamm.kproto.messages.fetch import FetchRequest
     from klamm.server.replication.replica import Replica
 
 FINAL_EPOCH: Final = -1
@@ -51,8 +51,7 @@ class Want:
         self.replica: Replica | None = None
         """What was read last."""
         self.index = requested.partition
-        self.high_watermark = -1
-        self.log_start_offset = -1
+        self.high_watermark = self.log_start_offset = -1
         self.update(requested)
 
     def update(self, requested: FetchRequest.FetchTopic.FetchPartition) -> None:
@@ -137,13 +136,15 @@ class FetchSessions:
         """
         epoch = request.session_epoch
         if epoch in (FINAL_EPOCH, INITIAL_EPOCH):
-            old = self._sessions.pop(request.session_id, None)
-            if old is not None:
+            if request.session_id and (old := self._sessions.pop(request.session_id, None)) is not None:
                 old.closed()
             if epoch == FINAL_EPOCH and new is Session:
-                return Fetch(
-                    {key: Want(key[0], requested) for key, requested in _requested(request, by_id)}, None, False
-                )
+                wants = {}
+                for topic in request.topics:
+                    name: str | bytes = topic.topic_id if by_id else topic.topic
+                    for requested in topic.partitions:
+                        wants[name, requested.partition] = Want(name, requested)
+                return Fetch(wants, None, False)
             session = new(0, by_id, {}, now_ms)
             for key, requested in _requested(request, by_id):
                 session.wants[key] = session.make_want(key[0], requested)
@@ -194,13 +195,16 @@ class FetchSessions:
 
     @staticmethod
     def _apply(session: Session, request: FetchRequest, by_id: bool) -> None:
-        for key, requested in _requested(request, by_id):
-            want = session.wants.get(key)
-            if want is None:
-                session.wants[key] = session.make_want(key[0], requested)
-            else:
-                want.update(requested)
-                session.updated(key, want)
+        for topic in request.topics:
+            name: str | bytes = topic.topic_id if by_id else topic.topic
+            for requested in topic.partitions:
+                key = name, requested.partition
+                want = session.wants.get(key)
+                if want is None:
+                    session.wants[key] = session.make_want(name, requested)
+                else:
+                    want.update(requested)
+                    session.updated(key, want)
         if request.forgotten_topics_data:
             for key in _forgotten(request, by_id):
                 gone = session.wants.pop(key, None)

@@ -18,7 +18,8 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
-from klamm.log.partition.log_reader import FetchData
+from klamm.log.partition.log_reader import EMPTY, FetchData
+from klamm.log.partition.partition_log import PartitionLog
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
@@ -34,8 +35,9 @@ from klamm.server.security.permissions import authorizer_of
 _logger = logging.getLogger(__name__)
 
 _READ_FROM_FOLLOWERS_SINCE = 11
+_IDLE = missing(-1, errors.NONE)
+"""In place of the row of a partition without records."""
 _NOT_THERE = frozenset({errors.UNKNOWN_TOPIC_OR_PARTITION, errors.UNKNOWN_TOPIC_ID})
-NOTHING = FetchData(b"")
 
 
 def handle(
@@ -46,17 +48,17 @@ def handle(
     by_id = context.api_version >= 13
     if request.isolation_level not in (0, 1):
         return _refuse(request, by_id, errors.UNKNOWN_SERVER_ERROR)
-    sessions, now_ms = broker.fetch_sessions, broker.clock.monotonic_ms()
+    sessions, topics = broker.fetch_sessions, request.topics
     if request.session_id and authorizer_of(broker) is not None:
         sessions.check_owner(request.session_id, context.principal)
-    topics = request.topics
     if topics and (len(topics) > 1 or len(topics[0].partitions) > large_fetch.LARGE) and large_fetch.is_large(topics):
-        return large_fetch.serve(sessions, request, by_id, now_ms, partial(_Reading, broker, context, request))
-    fetch = sessions.begin(request, by_id, now_ms)
+        new = partial(_Reading, broker, context, request)
+        return large_fetch.serve(sessions, request, by_id, broker.clock.monotonic_ms(), new)
+    fetch = sessions.begin(request, by_id, broker.clock.monotonic_ms())
     reading = _Reading(broker, context, request, fetch)
     if fetch.incremental and len(fetch.wants) > large_fetch.LARGE:
         return large_fetch.read_and_respond(reading)
-    if reading.read(fetch.wants.values()) or not reading.wait(reading.finish):
+    if reading.read(fetch.wants.values(), request.max_wait_ms > 0) or not reading.wait(reading.finish):
         return reading.response()
     return reading.reply
 
@@ -73,64 +75,104 @@ def _refuse(request: FetchRequest, by_id: bool, code: int) -> FetchResponse:
 class _Reading:
     """One fetch: reads, and if there is too little data, waits and reads again."""
 
-    __slots__ = ("_broker", "_context", "_max_bytes", "_request", "_size", "fetch", "reply", "results")
+    __slots__ = ("_broker", "_context", "_has_idle", "_max_bytes", "_request", "_size", "fetch", "reply", "results")
 
     def __init__(self, broker: Broker, context: RequestContext, request: FetchRequest, fetch: Fetch) -> None:
         self._broker, self._context, self._request, self.fetch = broker, context, request, fetch
         if fetch.session is not None and not fetch.incremental:
             fetch.session.owner = context.principal
-        self._max_bytes = min(request.max_bytes, broker.fetch_max_bytes)
+        self._max_bytes = request.max_bytes if request.max_bytes < broker.fetch_max_bytes else broker.fetch_max_bytes
         if broker.policies is not None and broker.policies.quotas is not None:
             self._max_bytes = int(min(self._max_bytes, broker.policies.quotas.fetch_bytes_max(context)))
-        self._size = 0
+        self._size, self._has_idle = 0, False
 
     def begin(self) -> None:
         """Discard what was read."""
         self._size = 0
 
-    def read(self, wants: Iterable[Want]) -> bool:
-        """Read partitions, after others since `begin`; True when there are enough bytes, or an error."""
-        request, incremental = self._request, self.fetch.incremental
-        total = self._size
-        left = max(0, self._max_bytes - total) if total else self._max_bytes
-        urgent = False
+    def read(self, wants: Iterable[Want], may_wait: bool = False) -> bool:
+        """Read partitions, after others since `begin`; True when there are enough bytes, or an error.
+
+        The loop is written for partitions without news, of which there can be thousands. If the fetch `may_wait`, their
+        rows are only made by a `response` in the same step.
+        """
+        replicas, is_committed, incremental = (
+            self._broker.replicas,
+            self._request.isolation_level,
+            self.fetch.incremental,
+        )
+        by_rack, reads_followers = replicas.selects_by_rack, self._context.api_version >= _READ_FROM_FOLLOWERS_SINCE
+        is_urgent = False
         results: list[tuple[Want, Data]] = []
         absent: list[tuple[Want, Data]] = []
         for want in wants:
             try:
-                partition = self._find(want)
+                replica = want.replica = (
+                    replicas.readable(want.topic, want.index) if reads_followers else self._find(want)
+                )
             except KafkaError as error:
-                if want.replica is not None:
-                    want.name, want.replica = want.replica.topic, None
-                code = self._code(want, error.code)
-                if code in _NOT_THERE:
-                    absent.append((want, missing(want.index, code)))
-                else:
-                    results.append((want, unreadable(want.index, code)))
-                urgent = True
+                data = self._not_found(want, error.code)
+                (absent if data.error_code in _NOT_THERE else results).append((want, data))
+                is_urgent = True
                 continue
-            want.replica = partition
-            data = self._read_partition(partition, want, left, total == 0)
-            size = len(data.records) if data.records else 0
-            total += size
-            left = max(0, left - size)
-            if data.error_code or data.diverging_epoch.epoch >= 0 or data.preferred_read_replica >= 0:
-                urgent = True
-            if (
-                not incremental
-                or size
-                or data.error_code
-                or data.high_watermark != want.high_watermark
-                or data.log_start_offset != want.log_start_offset
-                or data.diverging_epoch.epoch >= 0
-                or data.preferred_read_replica >= 0
-            ):
-                results.append((want, data))
-        # Kafka checks topic ids before partitions.
-        absent.sort(key=lambda row: row[1].error_code != errors.UNKNOWN_TOPIC_ID)
-        self.results = results + absent
-        self._size = total
-        return urgent or total >= request.min_bytes or total >= self._max_bytes
+            replica.fetch_count += 1
+            log = replica.log
+            try:
+                if (
+                    (want.leader_epoch != replica.leader_epoch and want.leader_epoch >= 0)
+                    or want.last_fetched_epoch >= 0
+                    or by_rack
+                ) and (advice := self._advice(replica, want)) is not None:
+                    results.append((want, advice))
+                    is_urgent = True
+                    continue
+                end = log.last_stable_offset if is_committed else log.high_watermark
+                found = EMPTY if want.fetch_offset == end else self._read_log(log, want, end)
+            except Exception as error:  # as in Kafka, the other partitions are still read
+                results.append((want, _failed(replica, want, error)))
+                is_urgent = True
+                continue
+            if found is EMPTY:
+                if (
+                    incremental
+                    and log.high_watermark == want.high_watermark
+                    and log.log_start_offset == want.log_start_offset
+                ):
+                    continue
+                if may_wait:
+                    results.append((want, _IDLE))
+                    self._has_idle = True
+                    continue
+            results.append((want, _data(want, log, found, is_committed)))
+        if absent:  # Kafka checks topic ids before partitions
+            results += sorted(absent, key=lambda row: row[1].error_code != errors.UNKNOWN_TOPIC_ID)
+        self.results = results
+        return is_urgent or self._size >= self._request.min_bytes or self._size >= self._max_bytes
+
+    def _read_log(self, log: PartitionLog, want: Want, end: int) -> FetchData:
+        """Raises KafkaError."""
+        size = self._size
+        left = max(0, self._max_bytes - size) if size else self._max_bytes
+        limit = want.max_bytes if want.max_bytes < left else left
+        found = log.read(
+            want.fetch_offset,
+            limit if limit > 0 else 0,
+            min_one=not size,
+            max_offset=end,
+            aborted=self._request.isolation_level == 1,
+            copied=self._context.is_encrypted,
+            is_cut=not self._broker.is_lenient,
+        )
+        if limit < 0:
+            raise KafkaError(errors.UNKNOWN_SERVER_ERROR, f"cannot read {limit} bytes")
+        self._size = size + len(found.data)
+        return found
+
+    def _not_found(self, want: Want, code: int) -> Data:
+        if want.replica is not None:
+            want.name, want.replica = want.replica.topic, None
+        code = self._code(want, code)
+        return (missing if code in _NOT_THERE else unreadable)(want.index, code)
 
     def _code(self, want: Want, code: int) -> int:
         """The error for a partition. If a session's topic id is unknown now, its topic was deleted or created again."""
@@ -140,47 +182,21 @@ class _Reading:
         is_replaced = image is not None and want.name in image.topics.by_name
         return errors.INCONSISTENT_TOPIC_ID if is_replaced else errors.UNKNOWN_TOPIC_OR_PARTITION
 
-    def _read_partition(self, partition: Replica, want: Want, left: int, first: bool) -> Data:
-        partition.fetch_count += 1
-        try:
-            code = partition.check_epoch(max(want.leader_epoch, -1))
-            if code:
-                raise KafkaError(code)
-            if self._broker.replicas.selects_by_rack and isinstance(partition, Partition):
-                preferred = self._preferred(partition, want)
-                if preferred != NO_PREFERENCE:
-                    data = self._data(want, partition, NOTHING)
-                    data.preferred_read_replica = preferred
-                    return data
-            log = partition.log
-            if want.last_fetched_epoch >= 0 and (diverging := diverging_epoch(log, want)) is not None:
-                data = self._data(want, partition, NOTHING)
-                data.aborted_transactions = None
-                data.diverging_epoch = diverging
+    def _advice(self, replica: Replica, want: Want) -> Data | None:
+        """The row that sends the client to another replica or an earlier offset, if it needs one. Raises KafkaError."""
+        if code := replica.check_epoch(max(want.leader_epoch, -1)):
+            raise KafkaError(code)
+        data = None
+        if self._broker.replicas.selects_by_rack and isinstance(replica, Partition):
+            preferred = self._preferred(replica, want)
+            if preferred != NO_PREFERENCE:
+                data = _data(want, replica.log, EMPTY, self._request.isolation_level)
+                data.preferred_read_replica = preferred
                 return data
-            limit = min(want.max_bytes, left)
-            end = partition.visible_end(self._request.isolation_level)
-            if want.fetch_offset == end:
-                return self._data(want, partition, NOTHING)
-            aborted = self._request.isolation_level == 1
-            found = log.read(
-                want.fetch_offset,
-                max(limit, 0),
-                min_one=first,
-                max_offset=end,
-                aborted=aborted,
-                copied=self._context.is_encrypted,
-                is_cut=not self._broker.is_lenient,
-            )
-            if limit < 0:
-                raise KafkaError(errors.UNKNOWN_SERVER_ERROR, f"cannot read {limit} bytes")
-            return self._data(want, partition, found)
-        except KafkaError as error:
-            return unreadable(want.index, error.code)
-        except Exception:  # as in Kafka, the other partitions are still read
-            partition.failed_fetch_count += 1
-            _logger.exception("cannot read %s-%d at offset %d", partition.topic, partition.index, want.fetch_offset)
-            return unreadable(want.index, errors.UNKNOWN_SERVER_ERROR)
+        if want.last_fetched_epoch >= 0 and (diverging := diverging_epoch(replica.log, want)) is not None:
+            data = _data(want, replica.log, EMPTY, 0)
+            data.diverging_epoch = diverging
+        return data
 
     def _preferred(self, partition: Partition, want: Want) -> int:
         request, context = self._request, self._context
@@ -196,30 +212,15 @@ class _Reading:
         assert isinstance(want.topic, str)
         return replicas.at_epoch(want.topic, want.index, max(want.leader_epoch, -1))
 
-    def _data(self, want: Want, partition: Replica, found: FetchData) -> Data:
-        log = partition.log
-        aborted = None
-        if self._request.isolation_level:
-            aborted = [
-                Data.AbortedTransaction(producer_id=txn.producer_id, first_offset=txn.first_offset)
-                for txn in found.aborted or ()
-            ]
-        return Data(
-            partition_index=want.index,
-            error_code=0,
-            high_watermark=log.high_watermark,
-            last_stable_offset=log.last_stable_offset,
-            log_start_offset=log.log_start_offset,
-            aborted_transactions=aborted,
-            records=found.data,
-        )
-
     def response(self) -> FetchResponse:
         """The response with what was read last; the session remembers what it contains."""
         fetch, context = self.fetch, self._context
         session = fetch.session
-        if session is not None:
-            wants = session.wants
+        if self._has_idle:
+            for at, (want, data) in enumerate(self.results):
+                if data is _IDLE and want.replica is not None:
+                    self.results[at] = want, _data(want, want.replica.log, EMPTY, self._request.isolation_level)
+        if session is not None and len(wants := session.wants) > 1:
             for want, data in self.results:
                 if data.records and (key := (want.topic, want.index)) in wants:
                     wants[key] = wants.pop(key)
@@ -251,6 +252,31 @@ class _Reading:
 
     def finish(self) -> None:
         """Read again after the wait, and respond."""
-        self.begin()
+        self._size, self._has_idle = 0, False
         self.read(self.fetch.wants.values())
         self.reply.resolve(self.response())
+
+
+def _data(want: Want, log: PartitionLog, found: FetchData, isolation_level: int) -> Data:
+    aborted: list[Data.AbortedTransaction] | None = [] if isolation_level else None
+    if found.aborted:
+        aborted = [
+            Data.AbortedTransaction(producer_id=txn.producer_id, first_offset=txn.first_offset) for txn in found.aborted
+        ]
+    return Data(
+        partition_index=want.index,
+        error_code=0,
+        high_watermark=log.high_watermark,
+        last_stable_offset=log.last_stable_offset,
+        log_start_offset=log.log_start_offset,
+        aborted_transactions=aborted,
+        records=found.data,
+    )
+
+
+def _failed(replica: Replica, want: Want, error: Exception) -> Data:
+    if isinstance(error, KafkaError):
+        return unreadable(want.index, error.code)
+    replica.failed_fetch_count += 1
+    _logger.error("cannot read %s-%d at offset %d", replica.topic, replica.index, want.fetch_offset, exc_info=error)
+    return unreadable(want.index, errors.UNKNOWN_SERVER_ERROR)
