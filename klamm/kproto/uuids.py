@@ -18,6 +18,12 @@ def uuid_text(value: bytes) -> str:
     return binascii.b2a_base64(value, newline=False).rstrip(b"=").replace(b"+", b"-").replace(b"/", b"_").decode()
 
 
+def uuid_hex(value: bytes) -> str:
+    """The form of RFC 9562, which Java's UUID has. The module `uuid` is slow to import."""
+    digits = value.hex()
+    return f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
+
+
 def uuid_bytes(text: str) -> bytes:
     """The 16 bytes of a text form. Raises ValueError."""
     try:

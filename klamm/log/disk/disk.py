@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import errno
 import os
-import shutil
 import stat
 import threading
 from collections.abc import Callable
@@ -20,7 +19,7 @@ from contextlib import suppress
 from typing import Final, Protocol, TypeAlias
 
 from klamm.system.calls import SYSTEM
-from klamm.system.descriptors import DESCRIPTORS
+from klamm.system.descriptors import DESCRIPTORS, importing
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
 """Bytes that may be read in place. Only a writable `memoryview` is changed in place."""
@@ -335,8 +334,10 @@ class RealDisk:
         return _RealLock(path, fd, self._locked)
 
     def space(self, path: str) -> tuple[int, int]:
-        total, _, usable = shutil.disk_usage(_native(path))
-        return total, usable
+        with importing():
+            from klamm.system.trees import disk_space
+
+        return disk_space(_native(path))
 
 
 def _change(call: Callable[[], None], path: str, removed: str, *, wait: bool) -> None:
@@ -365,8 +366,10 @@ def _unprotect(path: str) -> bool:
 
 
 def _remove_tree(path: str) -> None:
+    from klamm.system.trees import remove_tree
+
     try:
-        shutil.rmtree(_native(path, True))
+        remove_tree(_native(path, True))
     except OSError as error:
         if error.errno == errno.ENOTEMPTY:  # a removed file keeps its name until it is closed
             raise OSError(errno.EBUSY, "in use", path) from error
