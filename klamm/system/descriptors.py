@@ -44,7 +44,7 @@ class Descriptors:
     """Opens and closes files. There is no reserve before the first call of `reserve`."""
 
     def __init__(self) -> None:
-        self._count = 0
+        self._count = self._loans = 0
         self._spares: list[int] = []
         self._null = -1
         self._lock = threading.Lock()
@@ -63,7 +63,7 @@ class Descriptors:
         try:
             if self._null < 0:
                 self._null = os.open(os.devnull, os.O_RDONLY)
-            while len(self._spares) < self._count:
+            while len(self._spares) < self._count and not self._loans:
                 self._spares.append(os.dup(self._null))
         except OSError:
             pass  # closing files refills the reserve
@@ -82,13 +82,17 @@ class Descriptors:
 
     @contextmanager
     def lend(self) -> Iterator[None]:
-        """Free one reserved descriptor for a block that opens and closes one file at a time."""
-        is_lent = self._release()
+        """Free the reserve for a block that cannot be repeated. All of it, as other threads open files meanwhile."""
+        with self._lock:
+            self._loans += 1
+            while self._spares:
+                os.close(self._spares.pop())
         try:
             yield
         finally:
-            if is_lent:
-                with self._lock:
+            with self._lock:
+                self._loans -= 1
+                if self._count:
                     self._fill()
 
     def _do(self, call: Callable[[], T]) -> T:
@@ -121,7 +125,7 @@ class Descriptors:
     def close(self, fd: int) -> None:
         """Close a file. Its descriptor is reserved again if the reserve is not full."""
         with self._lock:
-            if len(self._spares) < self._count and self._null >= 0:
+            if len(self._spares) < self._count and self._null >= 0 and not self._loans:
                 os.dup2(self._null, fd, inheritable=False)  # atomic: no other thread can get the number in between
                 self._spares.append(fd)
                 return
@@ -131,4 +135,7 @@ class Descriptors:
 DESCRIPTORS: Final = Descriptors()
 """One per process, as the limit of file descriptors applies to the process, with all the nodes in it."""
 importing: Final = DESCRIPTORS.lend
-"""`with importing():` is for imports in a running node, which must also work when no descriptor is free."""
+"""`with importing():` is for imports in a running node, which must also work when no descriptor is free.
+
+It takes up to 64 system calls, so keep it off the path of ordinary requests.
+"""

@@ -18,7 +18,7 @@ from klamm.log.disk.log_dir import TooManyOpenFiles
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import validation
 from klamm.log.segment.open_segments import OpenSegments
-from klamm.system.descriptors import DESCRIPTORS
+from klamm.system.descriptors import DESCRIPTORS, importing
 
 resource = pytest.importorskip("resource", reason="not on Windows: its limit of descriptors cannot be lowered")
 
@@ -62,6 +62,18 @@ def test_files_have_descriptors_in_reserve(tmp_path: Path, use_up: Callable[[], 
         assert disk.read(f"{tmp_path}/f") == b"%d" % number
     disk.remove_tree(f"{tmp_path}/tree")
     assert disk.list_directory(str(tmp_path)) == ["f", "g"]
+    with pytest.raises(OSError, match="Too many open files"):
+        os.dup(0)
+
+
+def test_an_import_keeps_its_descriptor_while_others_use_files(tmp_path: Path, use_up: Callable[[], list[int]]) -> None:
+    disk = RealDisk()
+    use_up()
+    with importing():
+        disk.write_atomic(f"{tmp_path}/f", b"")  # as a thread may do; it would refill the reserve
+        held = disk.open(f"{tmp_path}/f")
+        os.close(os.dup(0))
+        held.close()
     with pytest.raises(OSError, match="Too many open files"):
         os.dup(0)
 

@@ -6,6 +6,8 @@ The metadata contains no secrets: all nodes have the same secret key, from which
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from functools import cache
+from types import ModuleType
 from typing import Final
 
 from klamm.kproto import errors
@@ -32,12 +34,18 @@ class TokenSettings(NamedTuple):
     check_interval_ms: int = 3_600_000
 
 
-def hmac_of(secret_key: str, token_id: str) -> bytes:
-    """What a client needs to authenticate with a token."""
+@cache
+def _hmac() -> ModuleType:
+    """Imported with the first token: it loads the digests of OpenSSL."""
     with importing():
         import hmac
 
-    return hmac.digest(secret_key.encode(), token_id.encode(), "sha512")
+    return hmac
+
+
+def hmac_of(secret_key: str, token_id: str) -> bytes:
+    """What a client needs to authenticate with a token."""
+    return bytes(_hmac().digest(secret_key.encode(), token_id.encode(), "sha512"))
 
 
 class TokenControl:
@@ -98,9 +106,6 @@ class TokenControl:
         return secret_key
 
     def _find(self, token_hmac: bytes) -> DelegationTokenRecord:
-        with importing():
-            import hmac
-
         secret_key, tokens = self._secret_key(), self._state().delegation_tokens
         if len(self._hmacs) > 2 * len(tokens):
             self._hmacs.clear()
@@ -108,7 +113,7 @@ class TokenControl:
             known = self._hmacs.get(token_id)
             if known is None:
                 known = self._hmacs[token_id] = hmac_of(secret_key, token_id)
-            if hmac.compare_digest(known, token_hmac):
+            if _hmac().compare_digest(known, token_hmac):
                 return token
         raise KafkaError(errors.DELEGATION_TOKEN_NOT_FOUND)
 
