@@ -15,9 +15,9 @@ from klamm.kproto.schema import Message, RecordBytes
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scope, resumed
 from klamm.server.network.address_hint import LOOKUPS
-from klamm.server.network.admission import Admission
 from klamm.server.network.call import Call
 from klamm.server.network.error_responses import error_response
+from klamm.server.network.header_policies import HeaderPolicies
 from klamm.server.network.responses import encode_response
 from klamm.server.network.routes import KnownHeader, Route, find_route
 
@@ -56,7 +56,7 @@ class Dispatcher:
         self._broker = broker
         self.listener_name = listener_name
         self._kind = kind
-        self._admission = Admission(broker, kind)
+        self._policies = HeaderPolicies(broker, kind)
         self._steps = steps or Scope(broker.runtime.steps)
         self._reached, self._hint = reached, hint
         self._produces: dict[int, Reply[None]] = {}
@@ -137,10 +137,10 @@ class Dispatcher:
 
     def _allows(self, header: KnownHeader, small: SmallRequest | None) -> bool:
         """Whether the policies leave a request as it is. ACLs can only be checked here for one that names one topic."""
-        policies = self._admission.undisturbed(header)
+        policies = self._policies.undisturbed(header)
         if policies is None or policies.authorizer is None:
             return policies is not None
-        return small is not None and self._admission.allows_topic(header, small[0])
+        return small is not None and self._policies.allows_topic(header, small[0])
 
     def _route(self, key: int, frame: memoryview) -> tuple[Route, int]:
         """The route of a request, and the highest version that its client may use. Raises ProtocolError."""
@@ -186,13 +186,13 @@ class Dispatcher:
         if key == apis.PRODUCE and native.IS_ON:
             from klamm.server.network.produce_shortcut import ProduceShortcut
 
-            connection.shortcut = ProduceShortcut(self._broker, self._admission, header, connection.request_size_max)
+            connection.shortcut = ProduceShortcut(self._broker, self._policies, header, connection.request_size_max)
         return header
 
     def _call(
         self, connection: Connection, header: KnownHeader, frame: memoryview, correlation_id: int
     ) -> Encoded | Reply[Encoded]:
-        call = Call(self._broker, header, self._admission.policies(header), len(frame), correlation_id, connection)
+        call = Call(self._broker, header, self._policies.of(header), len(frame), correlation_id, connection)
         body: RecordBytes = frame
         if len(frame) <= SCRATCH_BYTES:  # the buffer is used for the next frames; the log writes offsets into batches
             body = memoryview(bytearray(frame)) if header.route.is_pipelined else bytes(frame)

@@ -16,13 +16,13 @@ if TYPE_CHECKING:
 _TOPICS_MAX: Final = 1000
 
 
-class Admission:
+class HeaderPolicies:
     """For one kind of listener (`apis.BROKER` or `apis.CONTROLLER`). Decisions are kept in the `KnownHeader`."""
 
     def __init__(self, broker: Broker, kind: int) -> None:
         self._broker, self._kind = broker, kind
 
-    def policies(self, header: KnownHeader) -> Policies:
+    def of(self, header: KnownHeader) -> Policies:
         """Those that concern the requests with this header. They are selected again when the node's change."""
         policies = self._broker.policies or NO_POLICIES
         if header.node_policies is not policies:
@@ -34,7 +34,7 @@ class Admission:
 
     def undisturbed(self, header: KnownHeader) -> Policies | None:
         """The policies of the next request; None if it meets a quota, a fault rule or an observer."""
-        policies = header.policies if header.node_policies is self._broker.policies else self.policies(header)
+        policies = header.policies if header.node_policies is self._broker.policies else self.of(header)
         if policies.quotas is not None or policies.faults is not None:
             return None
         for observer in policies.observers:

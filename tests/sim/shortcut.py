@@ -1,0 +1,389 @@
+"""Two brokers get the same read events, and only one has the native shortcut for Produce. They must stay alike.
+
+python -m tests.sim.shortcut --seeds 2000 --from N [--sanitize]
+
+Most requests are ordinary. Others are damaged, repeated or cut, and between them segments roll, fetches wait, settings
+and leaders change, transactions begin and end, and the disk fails. `--sanitize` compiles the C code with the checks of
+AddressSanitizer and UndefinedBehaviorSanitizer.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import ctypes
+import errno
+import importlib.util
+import logging
+import os
+import random
+import struct
+import subprocess
+import sys
+import tempfile
+from collections import Counter
+from contextlib import suppress
+from pathlib import Path
+from types import SimpleNamespace
+from unittest import mock
+
+if _MODULE := os.environ.get("KLAMM_SANITIZED_MODULE"):  # before klamm looks for its own
+    _spec = importlib.util.spec_from_file_location("klamm.native._native", _MODULE)
+    sys.modules[_spec.name] = importlib.util.module_from_spec(_spec)
+
+from klamm import native
+from klamm.kproto import metadata_records as m
+from klamm.kproto import records
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.fetch import FetchRequest
+from klamm.kproto.messages.produce import ProduceRequest
+from klamm.log.disk.memory_disk import MemoryFile
+from klamm.log.partition import validation
+from klamm.server.network.connection import Connection
+from klamm.server.network.produce_shortcut import ProduceShortcut
+from tests.server.replication.replication_lab import TOPIC, TOPIC_ID, Lab
+
+NOW_MS = 1_790_000_000_000
+OTHER, OTHER_ID = "n" * 200, b"o" * 16
+PARTITIONS = 3
+SETTINGS = {
+    "segment.ms": ["2000", "604800000"],
+    "index.interval.bytes": ["0", "300", "4096"],
+    "segment.index.bytes": ["48", "10485760"],
+    "internal.segment.bytes": ["3000", "1048576"],
+    "max.message.bytes": ["200", "1048588"],
+    "max.decompressed.message.bytes": ["50", "2147483639"],
+    "cleanup.policy": ["compact", "delete"],
+    "compression.type": ["lz4", "uncompressed", "producer"],
+    "message.timestamp.type": ["LogAppendTime", "CreateTime"],
+    "message.timestamp.before.max.ms": ["1000", str((1 << 63) - 1)],
+    "message.timestamp.after.max.ms": ["1000", str((1 << 63) - 1), "3600000"],
+    "flush.messages": ["5", str((1 << 63) - 1)],
+    "preallocate": ["true", "false"],
+}
+"""The last value of each is the default."""
+
+
+class Client(asyncio.Transport):
+    """The transport of a connection, which keeps what the broker sends."""
+
+    def __init__(self, side: Side) -> None:
+        super().__init__({"peername": ("127.0.0.1", 1)})
+        self.received, self.is_closed, self.is_paused, self.unread = b"", False, False, b""
+        self.connection = Connection(side.broker.listener, len(side.clients) + 1)
+        self.connection.connection_made(self)
+        self._has_shortcut = side.has_shortcut
+
+    def send(self, data: bytes) -> None:
+        self.unread += data
+        while self.unread and not self.is_closed and not self.is_paused:
+            if not self._has_shortcut:
+                self.connection.shortcut = None
+            buffer = self.connection.get_buffer(-1)
+            size = min(len(buffer), len(self.unread))
+            buffer[:size], self.unread = self.unread[:size], self.unread[size:]
+            del buffer
+            self.connection.buffer_updated(size)
+
+    def write(self, data) -> None:
+        self.received += data
+
+    def writelines(self, chunks) -> None:
+        self.received += b"".join(chunks)
+
+    def close(self) -> None:
+        self.is_closed = True
+
+    def is_closing(self) -> bool:
+        return self.is_closed
+
+    def pause_reading(self) -> None:
+        self.is_paused = True
+
+    def resume_reading(self) -> None:
+        self.is_paused = False
+
+    def set_write_buffer_limits(self, high=None, low=None) -> None:
+        pass
+
+
+class Side:
+    """One broker with two topics. Its first client fetches."""
+
+    def __init__(self, has_shortcut: bool) -> None:
+        self.lab, self.has_shortcut, self.clients = Lab(), has_shortcut, []
+
+    async def start(self) -> None:
+        await self.lab.start(1)
+        self.broker = self.lab[1]
+        self.broker.broker.kafka_clock = SimpleNamespace(time_ms=lambda: NOW_MS)
+        self.broker.listener.is_turn_over = lambda: False
+        self.lab.create([1], partitions=PARTITIONS)
+        partition = m.PartitionRecord(
+            partition_id=0, topic_id=OTHER_ID, replicas=[1], isr=[1], removing_replicas=[], adding_replicas=[],
+            leader=1, leader_epoch=0, partition_epoch=0, directories=[bytes(15) + b"\1"],
+        )  # fmt: skip
+        self.lab.publish(m.TopicRecord(name=OTHER, topic_id=OTHER_ID), partition)
+        for _ in range(3):
+            self.clients.append(Client(self))
+
+    def state(self) -> dict:
+        state = {"clients": [(each.received, each.is_closed, each.unread) for each in self.clients]}
+        state["requests"] = {key: count.requests for key, count in self.broker.broker.request_counts.by_key.items()}
+        for partition in self.broker.replicas:
+            log, segment = partition.log, partition.log.active_segment
+            if log.is_offline:  # Python has counted the batch whose write failed
+                continue
+            state[partition.topic[0], partition.index] = (
+                (partition.append_count, partition.failed_append_count, partition.bytes_in, len(partition.waiters)),
+                (log.next_offset, log.log_end_offset, log.high_watermark, log.last_stable_offset, log.synced_offset),
+                (log.producers.producers, log.producers.map_end_offset, log.producers.high_watermark),
+                (segment.base_offset, segment.size, segment.written_size, segment.bytes_since_index_entry),
+                (segment.max_timestamp, segment.max_timestamp_offset, segment.is_index_full),
+            )
+        return state
+
+    def files(self, path: str = "/data") -> dict[str, bytes]:
+        disk, found = self.broker.disk, {}
+        for name in disk.list_directory(path):
+            inner = f"{path}/{name}"
+            found |= self.files(inner) if disk.is_directory(inner) else {inner: disk.read(inner)}
+        return found
+
+
+class Run:
+    def __init__(self, seed: int) -> None:
+        self.random = random.Random(seed)
+        self.sides = Side(has_shortcut=True), Side(has_shortcut=False)
+        self.versions = [self.random.randrange(3, 14) for _ in range(3)]
+        self.oddness = self.random.choice([0.003, 0.02, 0.05])
+        self.sent: list[bytes] = []
+        self.sequences: dict[tuple, int] = {}
+
+    def usually(self, usual, *others):
+        return self.random.choice(others) if self.random.random() < self.oddness else usual
+
+    def batch(self, topic: bytes, index: int) -> bytes:
+        pick, usually = self.random.choice, self.usually
+        count, size = pick([1, 1, 1, 2, 9]), usually(pick([0, 5, 100]), 3000, 20_000, 140_000)
+        time_ms = NOW_MS + usually(self.random.randrange(-9, 900), 1000, 1001, 3000, -1001, 3_600_001, -NOW_MS - 1)
+        key = usually(b"k", None)
+        rows = [records.Record(n, time_ms - n % 2 * (time_ms > 0), key, b"v" * size) for n in range(count)]
+        producer = pick([-1, 7, 8])
+        more = {}
+        if producer >= 0:
+            known = self.sides[1].broker.log_dirs.get(TOPIC if topic == TOPIC_ID else OTHER, index)
+            entry = known and known.producers.producers.get(producer)
+            epoch, last = (entry.producer_epoch, entry.last_sequence) if entry else (0, pick([-1, 0x7FFFFFFA]))
+            last = self.sequences.get((topic, index, producer), last)
+            sequence = usually(last + 1, 0, last, last + 2) & 0x7FFFFFFF
+            self.sequences[topic, index, producer] = sequence + count - 1
+            more = {"producer_id": producer, "producer_epoch": usually(epoch, 0, epoch + 1), "base_sequence": sequence}
+        codec = pick([0, 0, 0, 1, 2, 3, 3, 4])
+        batch = records.build_batch(rows, compression=codec, max_timestamp=usually(None, -1, time_ms + 1), **more)
+        if usually(False, True):
+            batch = bytearray(self.damaged(batch, pick([records.HEADER_SIZE, len(batch)])))
+            if len(batch) >= records.HEADER_SIZE and pick([True, True, False]):
+                batch[17:21] = records.crc32c(batch[21:]).to_bytes(4)
+        return usually(bytes(batch), None, b"", bytes(batch) * 2)
+
+    def damaged(self, data: bytes, within: int) -> bytes:
+        at = self.random.randrange(within)
+        byte = self.random.choice([0, 1, 127, 128, 255, data[at] ^ 1 << self.random.randrange(8)])
+        changed = data[:at] + bytes([byte])
+        return self.random.choice([changed + data[at + 1 :]] * 5 + [changed + data[at:], data[:at], data + b"\0"])
+
+    def request(self, version: int) -> bytes:
+        usually, row = self.usually, ProduceRequest.TopicProduceData
+        topics = []
+        for name, topic_id, count in self.random.choice([[(TOPIC, TOPIC_ID, PARTITIONS)]] * 3 + [
+            [(OTHER, OTHER_ID, 1), (TOPIC, TOPIC_ID, PARTITIONS)]
+        ]):  # fmt: skip
+            indexes = self.random.sample(range(count), self.random.choice([1, 1, count]))
+            data = [
+                row.PartitionProduceData(index=index, records=self.batch(topic_id, index))
+                for index in usually(indexes, indexes * 2, [*indexes, 9], [])
+            ]
+            named = {"topic_id": topic_id} if version >= 13 else {"name": usually(name, "none", "ß")}
+            topics.append(row(partition_data=data, **named))
+        if usually(False, True):
+            topics.append(
+                row(name=topics[0].name, topic_id=topics[0].topic_id, partition_data=topics[-1].partition_data)
+            )
+        acks = usually(self.random.choice([-1, -1, 1, 1, 0]), 2, -2)
+        request = ProduceRequest(transactional_id=usually(None, "x"), acks=acks, timeout_ms=10**6, topic_data=topics)
+        return self.frame(0, version, request, usually(b"me", b"", b"my"))
+
+    def frame(self, key: int, version: int, request, client_id: bytes = b"me") -> bytes:
+        data = struct.pack(">hhih", key, version, self.random.randrange(-9, 1 << 31), len(client_id)) + client_id
+        data += b"\0" * request.__schema__.is_flexible(version) + request.encode(version)
+        if key == 0 and self.usually(False, True):
+            data = data[:2] + self.damaged(data[2:], self.random.choice([min(40, len(data) - 2), len(data) - 2]))
+        return struct.pack(">i", len(data)) + data
+
+    def produce(self) -> None:
+        at = self.random.choice([1, 2])
+        self.sequences.clear()
+        self.versions[at] = self.usually(self.versions[at], 3, 8, 9, 13)
+        data = b"".join(self.request(self.versions[at]) for _ in range(self.random.choice([1, 1, 3])))
+        data = self.usually(data, *self.sent[-4:] or [data])
+        self.sent.append(data)
+        cut = self.random.choice([0, 0, self.random.randrange(len(data))])
+        for side in self.sides:
+            if side.clients[at].is_closed:
+                side.clients.append(side.clients[at])
+                side.clients[at] = Client(side)
+            side.clients[at].send(data[:cut])
+            side.clients[at].send(data[cut:])
+
+    def fetch(self) -> None:
+        """A long poll at the end of a partition, unless one is waiting."""
+        partition = next(iter(self.sides[0].broker.replicas), None)
+        if partition is not None and not self.sides[0].clients[0].connection.waiting_apis:
+            row = FetchRequest.FetchTopic
+            asked = row.FetchPartition(
+                partition=partition.index, fetch_offset=partition.high_watermark, partition_max_bytes=1 << 20
+            )
+            topics = [row(topic=partition.topic, partitions=[asked])]
+            level = self.random.randrange(2)
+            data = self.frame(1, 6, FetchRequest(max_wait_ms=10**6, min_bytes=1, isolation_level=level, topics=topics))
+            for side in self.sides:
+                side.clients[0].send(data)
+
+    def configure(self) -> None:
+        name = self.random.choice(list(SETTINGS))
+        changes = {each: values[-1] for each, values in SETTINGS.items() if self.random.randrange(2)}
+        changes[name] = self.random.choice(SETTINGS[name])
+        rows = [m.ConfigRecord(resource_type=2, resource_name=TOPIC, name=n, value=v) for n, v in changes.items()]
+        for side in self.sides:
+            side.lab.publish(*rows)
+
+    def change_leader(self) -> None:
+        index = self.random.randrange(PARTITIONS)
+        changes = self.random.choice([
+            [{"leader": -1}], [{"leader": -1}, {"leader": 1}], [{"leader": 1}],
+            [{"replicas": [1, 2], "directories": [bytes(15) + b"\1"] * 2, "leader": 1}],
+        ])  # fmt: skip
+        for side in self.sides:
+            for change in changes:
+                side.lab.change(index, **change)
+
+    def use_transaction(self) -> None:
+        """A coordinator begins or ends one of a producer, which may be one of the clients."""
+        index, producer, is_end = (
+            self.random.randrange(PARTITIONS),
+            self.random.choice([8, 9]),
+            self.random.randrange(3),
+        )
+        key, value = (records.control_key(self.random.randrange(2)), bytes(6)) if is_end else (b"k", b"v")
+        batch = records.build_batch(
+            [records.Record(0, NOW_MS, key, value)],
+            producer_id=producer, producer_epoch=0, base_sequence=-1 if is_end else 0,
+            transactional=True, control=bool(is_end),
+        )  # fmt: skip
+        for side in self.sides:
+            with suppress(KafkaError):
+                partition = side.broker.replicas.get(TOPIC, index)
+                partition.log.producers.must_verify = False
+                partition.append(memoryview(bytearray(batch)), NOW_MS, 1, validation.COORDINATOR)
+            side.broker.replicas.read_done()
+
+    def delete_records(self) -> None:
+        index = self.random.randrange(PARTITIONS)
+        for side in self.sides:
+            with suppress(KafkaError):
+                side.broker.replicas.get(TOPIC, index).delete_records(-1)
+
+    def fail_disk(self) -> None:
+        with mock.patch.object(MemoryFile, "pwrite", side_effect=OSError(errno.ENOSPC, "the disk is full")):
+            self.produce()
+
+    async def run(self, steps: int) -> None:
+        for side in self.sides:
+            await side.start()
+        try:
+            kinds = {self.produce: 40, self.fetch: 6, self.configure: 2, self.use_transaction: 2}
+            kinds |= {self.change_leader: 0.7, self.delete_records: 0.5}
+            for step in range(steps):
+                (kind,) = self.random.choices(list(kinds), list(kinds.values()))
+                if step == steps - 3 and not self.random.randrange(4):
+                    kind = self.fail_disk
+                kind()
+                for _ in range(100):
+                    await asyncio.sleep(0)
+                    clients = [client for side in self.sides for client in side.clients]
+                    for client in clients:
+                        client.send(b"")
+                    if all(side.broker.broker.runtime.steps.is_idle for side in self.sides) and not any(
+                        client.is_paused and not client.is_closed for client in clients
+                    ):
+                        break
+                ours, theirs = (side.state() for side in self.sides)
+                different = {key: (ours.get(key), theirs.get(key)) for key in ours | theirs}
+                assert ours == theirs, (step, kind.__name__, {k: v for k, v in different.items() if v[0] != v[1]})
+        finally:
+            for side in reversed(self.sides):
+                await side.lab.stop()
+        assert self.sides[0].files() == self.sides[1].files()
+
+
+def run(seeds: range, steps: int = 100) -> Counter:
+    """Returns how many requests the shortcut has served and declined. Raises AssertionError."""
+    totals, serve = Counter(), ProduceShortcut.serve
+
+    def counted(shortcut: ProduceShortcut, data: memoryview, size: int, out: list) -> int:
+        """With a copy that has no byte to spare, so that a sanitizer notices each read beyond it."""
+        before, copy = shortcut.header.count.requests, (ctypes.c_char * size).from_buffer_copy(data)
+        served = serve(shortcut, copy, size, out)
+        data[:size] = bytes(copy)
+        totals.update(served=shortcut.header.count.requests - before, declined=served < size)
+        return served
+
+    with mock.patch.object(ProduceShortcut, "serve", counted):
+        for seed in seeds:
+            try:
+                asyncio.run(_run(seed, steps))
+            except AssertionError as error:
+                raise AssertionError(f"seed {seed}: {str(error)[:3000]}") from None
+    return totals
+
+
+async def _run(seed: int, steps: int) -> None:
+    await Run(seed).run(steps)
+
+
+def run_sanitized(arguments: list[str]) -> subprocess.CompletedProcess[str]:
+    """This program in a process with the sanitizers. A warning of the compiler is an error, too."""
+    import hatch_build
+
+    with tempfile.TemporaryDirectory() as folder:
+        module = Path(folder, Path(hatch_build.EXTENSION).name)
+        options = ["-g", "-O1", "-Wall", "-Wextra", "-Werror", "-fsanitize=address,undefined", "-fno-sanitize-recover"]
+        if reason := hatch_build.build(hatch_build.SOURCES, module, options):
+            raise AssertionError(reason)
+        library = subprocess.check_output([*hatch_build.compilers()[0], "-print-file-name=libasan.so"], text=True)
+        variables = {"LD_PRELOAD": library.strip(), "ASAN_OPTIONS": "detect_leaks=0", "PYTHONMALLOC": "malloc"}
+        variables |= {"KLAMM_SANITIZED_MODULE": str(module), "KLAMM_PURE_PYTHON": ""}
+        command = [sys.executable, "-m", "tests.sim.shortcut", *arguments]
+        return subprocess.run(command, env=os.environ | variables, stdout=subprocess.PIPE, text=True, check=False)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("--seeds", type=int, default=100)
+    parser.add_argument("--from", dest="first", type=int, default=0)
+    parser.add_argument("--sanitize", action="store_true")
+    options = parser.parse_args()
+    if options.sanitize:
+        done = run_sanitized(["--seeds", str(options.seeds), "--from", str(options.first)])
+        print(done.stdout, end="")
+        return done.returncode
+    assert native.IS_ON and (_MODULE or native.c.__file__) == native.c.__file__, "klamm has no native part"
+    logging.disable(logging.CRITICAL)
+    totals = run(range(options.first, options.first + options.seeds))
+    print(f"{options.seeds} seeds are alike: the shortcut served {totals['served']}, and declined {totals['declined']}")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
