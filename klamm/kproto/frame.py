@@ -135,13 +135,14 @@ class FrameReader:
     to one event loop, because reading and splitting are two steps.
     """
 
-    __slots__ = ("_big", "_have", "_need", "_scratch", "_spares", "_tail", "error", "is_large", "owned", "size_max")
+    __slots__ = ("_big", "_have", "_need", "_scratch", "_spares", "error", "is_large", "owned", "size_max", "tail")
 
     def __init__(self, scratch: memoryview, size_max: int, spares: SpareBuffers | None = None) -> None:
         self._scratch = scratch
         self._spares = spares or SpareBuffers()
         self.size_max = size_max
-        self._tail = b""  # the start of an incomplete frame from the scratch buffer
+        self.tail = b""
+        """The start of an incomplete frame that fits the scratch buffer."""
         self._big: bytearray | None = None
         self.is_large = False
         """Whether the incomplete frame has its own buffer."""
@@ -153,7 +154,7 @@ class FrameReader:
     @property
     def pending_bytes(self) -> int:
         """The received bytes of the incomplete frame."""
-        return self._have if self._big is not None else len(self._tail)
+        return self._have if self._big is not None else len(self.tail)
 
     @property
     def missing_bytes(self) -> int:
@@ -163,12 +164,12 @@ class FrameReader:
     @property
     def buffer_bytes(self) -> int:
         """The memory of the incomplete frame, which can be more than its received bytes."""
-        return len(self._tail) if self._big is None else min(len(self._big), self._need)
+        return len(self.tail) if self._big is None else min(len(self._big), self._need)
 
     def buffer(self) -> memoryview:
         """The buffer for the next bytes; never empty."""
         if self._big is None:
-            return self._scratch[len(self._tail) :] if self._tail else self._scratch
+            return self._scratch[len(self.tail) :] if self.tail else self._scratch
         if self._have == len(self._big):
             self._big = self._big + bytes(min(_rounded(self._need), self._have * 4) - self._have)
         return memoryview(self._big)[self._have : self._need]
@@ -184,14 +185,12 @@ class FrameReader:
         """The complete frames, without their sizes. Check `error` afterwards."""
         if self._big is not None:
             return self._received_big(count)
-        return self.split(0, self.join(count) if self._tail else count)
+        return self.split(0, self.join(count) if self.tail else count)
 
     def join(self, count: int) -> int:
         """The first half of `received`, unless `is_large`: scratch then begins with a frame. Returns where it ends."""
-        held = len(self._tail)
-        if held:
-            self._scratch[:held] = self._tail
-            self._tail = b""
+        held = len(self.tail)
+        self._scratch[:held], self.tail = self.tail, b""
         return held + count
 
     def split(self, position: int, end: int) -> list[memoryview]:
@@ -215,7 +214,7 @@ class FrameReader:
             frames.append(data[position + 4 : stop])
             position = stop
         if position < end:
-            self._tail = bytes(data[position:end])
+            self.tail = bytes(data[position:end])
         return frames
 
     def _start_big(self, size: int, start: memoryview) -> None:

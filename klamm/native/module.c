@@ -1,7 +1,7 @@
 /* The module `klamm.native._native`. `_native.pyi` has the signatures. */
 #include "native.h"
 
-#define FORM 4 /* as in __init__.py */
+#define FORM 5 /* as in __init__.py */
 #define FUNCTION(name) {#name, (PyCFunction)(void (*)(void))native_##name, METH_FASTCALL, NULL}
 
 static PyMethodDef methods[] = {FUNCTION(walk), FUNCTION(crc32c), FUNCTION(serve_produce), {NULL, NULL, 0, NULL}};

@@ -66,6 +66,10 @@ static inline void write_slot(PyObject *object, Slot *slot, PyObject *value) {
     Py_XDECREF(former);
 }
 
+static inline int64_t as_number(PyObject *number) {
+    return sizeof(Py_ssize_t) == 8 ? PyLong_AsSsize_t(number) : PyLong_AsLongLong(number); /* the first is quicker */
+}
+
 static inline void write_number(PyObject *object, Slot *slot, int64_t number) {
     PyObject *value = PyLong_FromLongLong(number);
     write_slot(object, slot, value);
@@ -74,7 +78,7 @@ static inline void write_number(PyObject *object, Slot *slot, int64_t number) {
 
 #define SLOT(name) __extension__({ static Slot slot = {#name, NULL, 0}; &slot; })
 #define GET(object, name) read_slot(object, SLOT(name))
-#define NUMBER(object, name) ((int64_t)PyLong_AsLongLong(GET(object, name)))
+#define NUMBER(object, name) as_number(GET(object, name))
 #define SET(object, name, value) write_slot(object, SLOT(name), value)
 #define SET_NUMBER(object, name, number) write_number(object, SLOT(name), number)
 /* The name of a method or attribute as a string of Python. */

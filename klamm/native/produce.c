@@ -29,12 +29,29 @@ typedef struct {
 typedef struct {
     PyObject *shortcut;
     int64_t version, now_ms, opened_bytes;
-    int is_flexible;
+    int is_flexible, has_policies, has_woken;
     Reader request;
     uint8_t *response; /* its end so far; a response is never longer than its request */
     Append *appends;
     Py_ssize_t count;
 } Serving;
+
+/* These take the result of a call, which is NULL after an error. */
+static int has_returned(PyObject *result) {
+    Py_XDECREF(result);
+    return result != NULL;
+}
+
+static int is_true(PyObject *result) {
+    Py_XDECREF(result);
+    return result == Py_True;
+}
+
+static int64_t number_of(PyObject *result) {
+    int64_t number = result ? as_number(result) : -1;
+    Py_XDECREF(result);
+    return number;
+}
 
 /* -- the request -- */
 
@@ -121,7 +138,7 @@ static int check_records(Serving *serving, const Append *append, PyObject *confi
 
 static int64_t number_at(PyObject *tuple, Py_ssize_t index) {
     PyObject *item = tuple ? PyTuple_GetItem(tuple, index) : NULL;
-    return item ? PyLong_AsLongLong(item) : -1;
+    return item ? as_number(item) : -1;
 }
 
 /* The batch follows the last one of a known producer, outside of a transaction. */
@@ -163,7 +180,7 @@ static int check_log(Append *append, PyObject *log, PyObject *config) {
         return 0;
     append->last_offset = append->first_offset + read_fixed(append->batch + LAST_OFFSET_DELTA, 4);
     if (PyList_Size(GET(log, pending_writes)) || PyList_Size(GET(GET(log, truncation), cuts)) ||
-        count <= 0 || PyLong_AsLongLong(PyList_GetItem(epochs, count - 1)) != NUMBER(append->partition, leader_epoch) ||
+        count <= 0 || as_number(PyList_GetItem(epochs, count - 1)) != NUMBER(append->partition, leader_epoch) ||
         NUMBER(flushing, required_offset) > synced_offset ||
         append->last_offset - synced_offset >= NUMBER(config, flush_messages) - 1 || PyErr_Occurred())
         return 0;
@@ -221,12 +238,7 @@ static int check_partition(Serving *serving, PyObject *topic) {
 }
 
 static int is_allowed(Serving *serving, PyObject *topic) {
-    PyObject *allows = GET(serving->shortcut, allows_topic);
-    if (allows == Py_None)
-        return !PyErr_Occurred();
-    PyObject *verdict = PyObject_CallFunctionObjArgs(allows, topic, NULL);
-    Py_XDECREF(verdict);
-    return verdict == Py_True;
+    return !serving->has_policies || is_true(PyObject_CallMethodObjArgs(serving->shortcut, NAME(allows_topic), topic, NULL));
 }
 
 static int check_topic(Serving *serving) {
@@ -278,24 +290,34 @@ static int check_request(Serving *serving, int64_t correlation_id) {
 
 /* -- effects -- */
 
-/* Takes the result of a call; 0 after an error. */
-static int has_returned(PyObject *result) {
-    Py_XDECREF(result);
-    return result != NULL;
+/* As `RealFile.pwrite`, without Python. 0 for another kind of file, and after a failure: its own method tries again. */
+static int write_directly(const Serving *serving, PyObject *file, const Append *append) {
+    int is_written = 0;
+#ifndef _WIN32
+    if ((PyObject *)Py_TYPE(file) == GET(serving->shortcut, real_file)) {
+        int fd = (int)NUMBER(file, _fd);
+        Py_BEGIN_ALLOW_THREADS
+        is_written = pwrite(fd, append->batch, (size_t)append->size, append->position) == append->size;
+        Py_END_ALLOW_THREADS
+    }
+#endif
+    return is_written;
 }
 
 /* Writes a batch beyond the end of its log. A failure takes the log directory offline, which Python then reports. */
-static int write_batch(const Append *append) {
-    PyObject *log = GET(append->partition, log), *segment = GET(log, active_segment);
+static int write_batch(const Serving *serving, const Append *append) {
+    PyObject *log = GET(append->partition, log), *segment = GET(log, active_segment), *file = GET(segment, _file);
     write_fixed(append->batch + BASE_OFFSET, 8, append->first_offset);
     write_fixed(append->batch + LEADER_EPOCH, 4, NUMBER(append->partition, leader_epoch));
-    PyObject *bytes = PyBytes_FromStringAndSize((char *)append->batch, append->size);
-    write_fixed(append->batch + BASE_OFFSET, 8, 0); /* as the client has sent it */
-    if (has_returned(bytes ? PyObject_CallMethodObjArgs(GET(segment, _file), NAME(pwrite), bytes, GET(segment, size), NULL) : NULL)) {
-        Py_DECREF(bytes);
-        return 1;
+    int is_written = write_directly(serving, file, append);
+    if (!is_written) {
+        PyObject *bytes = PyBytes_FromStringAndSize((char *)append->batch, append->size);
+        is_written = bytes && has_returned(PyObject_CallMethodObjArgs(file, NAME(pwrite), bytes, GET(segment, size), NULL));
+        Py_XDECREF(bytes);
     }
-    Py_XDECREF(bytes);
+    write_fixed(append->batch + BASE_OFFSET, 8, 0); /* as the client has sent it */
+    if (is_written)
+        return 1;
     if (PyErr_ExceptionMatches(PyExc_OSError)) {
         PyObject *type, *error, *traceback;
         PyErr_Fetch(&type, &error, &traceback);
@@ -368,94 +390,110 @@ static void count_batch(const Append *append) {
         count_in_producer(append, GET(log, producers), GET(log, next_offset));
 }
 
-/* As `Partition._advance`, which is called if there are transactions or a coordinator. */
-static void advance(PyObject *partition) {
+/* As `Partition._advance`, which is called if there are transactions or a coordinator. Returns whether to wake. */
+static int advance(PyObject *partition) {
     PyObject *log = GET(partition, log), *producers = GET(log, producers), *end_offset = GET(log, log_end_offset);
     if (PyDict_Size(GET(producers, _ongoing)) || PyDict_Size(GET(producers, _unreplicated)) ||
-        PyList_Size(GET(partition, _commit_callbacks))) {
-        has_returned(PyErr_Occurred() ? NULL : PyObject_CallMethodObjArgs(partition, NAME(_advance), NULL));
-        return;
-    }
+        PyList_Size(GET(partition, _commit_callbacks)))
+        return !PyErr_Occurred() && has_returned(PyObject_CallMethodObjArgs(partition, NAME(_advance), NULL));
     SET(log, high_watermark, end_offset);
     SET(log, last_stable_offset, end_offset);
     SET(producers, high_watermark, end_offset);
-    if (PyDict_Size(GET(partition, waiters)) > 0)
-        has_returned(PyObject_CallFunctionObjArgs(GET(partition, _wake_later), partition, NULL));
+    return PyDict_Size(GET(partition, waiters)) > 0 &&
+           has_returned(PyObject_CallFunctionObjArgs(GET(partition, _wake_later), partition, NULL));
 }
 
 /* Returns 1 if the request is complete, and 0 if it is declined or an error is set. */
 static int serve_request(Serving *serving, int64_t correlation_id) {
     int is_served = check_request(serving, correlation_id);
     for (Py_ssize_t i = 0; is_served && i < serving->count; i++)
-        is_served = write_batch(&serving->appends[i]);
+        is_served = write_batch(serving, &serving->appends[i]);
     for (Py_ssize_t i = 0; is_served && i < serving->count && !PyErr_Occurred(); i++)
         count_batch(&serving->appends[i]);
     for (Py_ssize_t i = 0; is_served && i < serving->count && !PyErr_Occurred(); i++)
-        advance(serving->appends[i].partition);
+        serving->has_woken |= advance(serving->appends[i].partition);
     while (serving->count)
         Py_DECREF(serving->appends[--serving->count].partition);
     return is_served && !PyErr_Occurred();
 }
 
-/* Serves the frames that have the shortcut's header, up to the first one that it declines. Returns where that begins. */
-static const uint8_t *serve_frames(Serving *serving, Reader frames, PyObject *out) {
-    PyObject *header = GET(serving->shortcut, header), *count = GET(header, count);
-    int64_t size_max = NUMBER(serving->shortcut, size_max), served = 0;
+/* Serves the frames that have the shortcut's header, up to the first one that it declines. */
+static void serve_frames(Serving *serving, Reader *frames) {
+    PyObject *shortcut = serving->shortcut, *header = GET(shortcut, header), *count = GET(header, count);
+    int64_t size_max = NUMBER(shortcut, size_max), served = 0;
     char *client;
     Py_ssize_t client_size;
     serving->version = NUMBER(header, version);
     serving->is_flexible = serving->version >= FLEXIBLE_SINCE;
+    serving->has_policies = GET(GET(shortcut, broker), policies) != Py_None;
     if (PyErr_Occurred() || PyBytes_AsStringAndSize(GET(header, data), &client, &client_size) < 0)
-        return NULL;
-    const uint8_t *responses = serving->response;
-    while (frames.end - frames.at >= 4) {
-        int64_t size = read_fixed(frames.at, 4);
-        const uint8_t *frame = frames.at + 4;
+        return;
+    while (frames->end - frames->at >= 4) {
+        int64_t size = read_fixed(frames->at, 4);
+        const uint8_t *frame = frames->at + 4;
         uint8_t *response = serving->response;
-        if (size < 8 + client_size || size > size_max || size > frames.end - frame ||
-            read_fixed(frame, 4) != serving->version || !are_same(frame + 8, (uint8_t *)client, client_size))
-            break; /* the key of Produce is 0 */
+        if (size < 8 + client_size || size > size_max || size > frames->end - frame ||
+            read_fixed(frame, 4) != serving->version || /* the key of Produce is 0 */
+            !are_same(frame + 8, (uint8_t *)client, client_size))
+            break;
+        if (!served) {
+            if (serving->has_policies && !is_true(PyObject_CallMethodObjArgs(shortcut, NAME(is_undisturbed), NULL)))
+                break;
+            serving->now_ms = number_of(PyObject_CallNoArgs(GET(shortcut, now_ms)));
+        }
         serving->request = (Reader){frame + 8 + client_size, frame + size};
-        if (!serve_request(serving, read_fixed(frame + 4, 4))) {
+        if (PyErr_Occurred() || !serve_request(serving, read_fixed(frame + 4, 4))) {
             serving->response = response;
             break;
         }
-        frames.at = frame + size;
+        frames->at = frame + size;
         served++;
     }
-    if (PyErr_Occurred())
-        return NULL;
-    SET_NUMBER(count, requests, NUMBER(count, requests) + served);
-    if (serving->response > responses) {
-        PyObject *bytes = PyBytes_FromStringAndSize((const char *)responses, serving->response - responses);
-        if (bytes)
-            PyList_Append(out, bytes);
-        Py_XDECREF(bytes);
+    if (served && !PyErr_Occurred())
+        SET_NUMBER(count, requests, NUMBER(count, requests) + served);
+}
+
+/* As `Stream.write`. What it has not sent is left in `responses`. */
+static void send_directly(PyObject *shortcut, Reader *responses) {
+#ifndef _WIN32
+    int fd = (int)NUMBER(shortcut, fd);
+    if (fd >= 0 && !number_of(PyObject_CallNoArgs(GET(shortcut, unsent_bytes)))) {
+        ssize_t sent = write(fd, responses->at, (size_t)(responses->end - responses->at));
+        responses->at += sent > 0 ? sent : 0;
     }
-    return PyErr_Occurred() ? NULL : frames.at;
+#endif
 }
 
 PyObject *native_serve_produce(PyObject *Py_UNUSED(module), PyObject *const *arguments, Py_ssize_t given) {
-    if (given != 5)
-        return PyErr_Format(PyExc_TypeError, "serve_produce takes 5 arguments (%zd given)", given);
+    if (given != 4)
+        return PyErr_Format(PyExc_TypeError, "serve_produce takes 4 arguments (%zd given)", given);
     Py_ssize_t size = PyLong_AsSsize_t(arguments[2]);
-    Serving serving;
-    serving.shortcut = arguments[0], serving.now_ms = PyLong_AsLongLong(arguments[3]);
-    serving.opened_bytes = serving.count = 0;
     Py_buffer data;
     if (PyErr_Occurred() || PyObject_GetBuffer(arguments[1], &data, PyBUF_WRITABLE) < 0)
         return NULL;
-    const uint8_t *begin = data.buf, *end = NULL;
     size_t appends_size = (size_t)size / RECORDS * sizeof(Append);
-    if (size < 0 || size > data.len) {
-        PyErr_SetString(PyExc_ValueError, "the frames end outside of the data");
-    } else if (!(serving.appends = PyMem_Malloc(appends_size + (size_t)size))) {
-        PyErr_NoMemory();
-    } else {
-        serving.response = (uint8_t *)serving.appends + appends_size;
-        end = serve_frames(&serving, (Reader){begin, begin + size}, arguments[4]);
-        PyMem_Free(serving.appends);
+    uint8_t *memory = size >= 0 && size <= data.len ? PyMem_Malloc(appends_size + (size_t)size) : NULL;
+    if (!memory) {
+        PyBuffer_Release(&data);
+        return PyErr_Format(PyExc_MemoryError, "no room to serve %zd bytes", size);
     }
+    Serving serving;
+    serving.shortcut = arguments[0], serving.opened_bytes = serving.count = serving.has_woken = 0;
+    serving.appends = (void *)memory, serving.response = memory + appends_size;
+    Reader frames = {data.buf, (uint8_t *)data.buf + size};
+    serve_frames(&serving, &frames);
+    Reader responses = {memory + appends_size, serving.response};
+    if (responses.at < responses.end && frames.at == frames.end && !PyErr_Occurred())
+        send_directly(serving.shortcut, &responses);
+    if (responses.at < responses.end && !PyErr_Occurred()) {
+        PyObject *rest = PyBytes_FromStringAndSize((const char *)responses.at, responses.end - responses.at);
+        if (rest)
+            PyList_Append(arguments[3], rest);
+        Py_XDECREF(rest);
+    }
+    int is_done = frames.at == frames.end && responses.at == responses.end && !serving.has_woken;
+    Py_ssize_t position = is_done ? -1 : frames.at - (uint8_t *)data.buf;
+    PyMem_Free(memory);
     PyBuffer_Release(&data);
-    return end ? PyLong_FromSsize_t(end - begin) : NULL;
+    return PyErr_Occurred() ? NULL : PyLong_FromSsize_t(position);
 }

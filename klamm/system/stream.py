@@ -6,8 +6,10 @@ Reading can pause for several reasons, one bit each, and resumes when all are re
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Sequence
 from itertools import groupby
+from os import write as _write
 from typing import TYPE_CHECKING, Final, cast
 
 if TYPE_CHECKING:
@@ -26,11 +28,16 @@ class Stream(asyncio.BufferedProtocol):
     def __init__(self) -> None:
         self.transport: asyncio.Transport | None = None
         self._reasons = 0
+        self.fd = -1
+        """The socket, if bytes may be written to it past the transport."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports do not derive from asyncio's.
         self.transport = cast(asyncio.Transport, transport)
         self.transport.set_write_buffer_limits(high=WRITE_BUFFER_BYTES)
+        own = transport.get_extra_info("socket")
+        if own is not None and transport.get_extra_info("sslcontext") is None and os.name == "posix":
+            self.fd = own.fileno()
 
     @property
     def is_open(self) -> bool:
@@ -57,14 +64,30 @@ class Stream(asyncio.BufferedProtocol):
         if not self._reasons and self.transport is not None and not self.transport.is_closing():
             self.transport.resume_reading()
 
+    def write(self, data: RecordBytes) -> None:
+        """Write one chunk. Does nothing if the connection is closed."""
+        transport = self.transport
+        if transport is None:
+            return
+        # uvloop would queue it until the end of its turn, which costs as much as the rest of a small request.
+        if self.fd >= 0 and not transport.get_write_buffer_size() and not transport.is_closing():
+            try:
+                sent = _write(self.fd, data)
+            except OSError:  # the transport meets the error again, or waits for room
+                sent = 0
+            if sent == len(data):
+                return
+            data = memoryview(data)[sent:]
+        transport.write(data)
+
     def send(self, chunks: Sequence[RecordBytes]) -> None:
         """Write chunks. Does nothing if the connection is closed."""
         if self.transport is None:
             return
         if len(chunks) == 1:
-            self.transport.write(chunks[0])
+            self.write(chunks[0])
         elif sum(map(len, chunks)) < _JOIN_BELOW_BYTES:
-            self.transport.write(b"".join(chunks))
+            self.write(b"".join(chunks))
         else:
             self.transport.writelines(chunks if len(chunks) <= _CHUNKS_MAX else _merged(chunks))
 

@@ -40,7 +40,6 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.log.disk.memory_disk import MemoryFile
 from klamm.log.partition import validation
 from klamm.server.network.connection import Connection
-from klamm.server.network.produce_shortcut import ProduceShortcut
 from tests.server.replication.replication_lab import TOPIC, TOPIC_ID, Lab
 
 NOW_MS = 1_790_000_000_000
@@ -329,17 +328,17 @@ class Run:
 
 def run(seeds: range, steps: int = 100) -> Counter:
     """Returns how many requests the shortcut has served and declined. Raises AssertionError."""
-    totals, serve = Counter(), ProduceShortcut.serve
+    totals, serve = Counter(), native.c.serve_produce
 
-    def counted(shortcut: ProduceShortcut, data: memoryview, size: int, out: list) -> int:
+    def counted(shortcut, data: memoryview, size: int, out: list) -> int:
         """With a copy that has no byte to spare, so that a sanitizer notices each read beyond it."""
         before, copy = shortcut.header.count.requests, (ctypes.c_char * size).from_buffer_copy(data)
         served = serve(shortcut, copy, size, out)
         data[:size] = bytes(copy)
-        totals.update(served=shortcut.header.count.requests - before, declined=served < size)
+        totals.update(served=shortcut.header.count.requests - before, declined=0 <= served < size)
         return served
 
-    with mock.patch.object(ProduceShortcut, "serve", counted):
+    with mock.patch.object(native.c, "serve_produce", counted):
         for seed in seeds:
             try:
                 asyncio.run(_run(seed, steps))

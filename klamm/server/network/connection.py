@@ -14,6 +14,7 @@ import asyncio
 from collections import deque
 from typing import TYPE_CHECKING, Final, Protocol
 
+from klamm import native
 from klamm.kproto import apis
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.frame import SCRATCH_BYTES, FrameReader, SpareBuffers, read_request_header
@@ -156,13 +157,14 @@ class Connection(Stream):
             self.abort()
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        if self._held_bytes and self._hooks.memory.is_short:
-            return self._frames.small_buffer(READ_BYTES)
-        return self._frames.buffer()
+        frames = self._frames
+        if not frames.tail and not frames.is_large:
+            return self._scratch
+        return frames.small_buffer(READ_BYTES) if self._held_bytes and self._hooks.memory.is_short else frames.buffer()
 
     def buffer_updated(self, nbytes: int) -> None:
         self.active_s = self._now()
-        frames, hooks = self._frames, self._hooks
+        frames = self._frames
         error: Exception | None
         try:
             if (
@@ -170,15 +172,13 @@ class Connection(Stream):
                 or self._slots
                 or self._postponed
                 or frames.is_large
-                or (nbytes > _SHORT_READ_BYTES and hooks.is_turn_over())
+                or (nbytes > _SHORT_READ_BYTES and self._hooks.is_turn_over())
             ):
                 received = frames.received(nbytes)
             else:
-                end = frames.join(nbytes)
-                served = self.shortcut.serve(self._scratch, end, self._out)
-                if served == end:
-                    self._write()
-                    hooks.read_done()
+                end = frames.join(nbytes) if frames.tail else nbytes
+                served = native.c.serve_produce(self.shortcut, self._scratch, end, self._out)
+                if served < 0:
                     return
                 received = frames.split(served, end)
             for frame in received:
@@ -186,7 +186,7 @@ class Connection(Stream):
                 if (
                     self._postponed
                     or (self._slots and self._must_wait(frame))
-                    or (frame is not received[0] and hooks.is_turn_over())
+                    or (frame is not received[0] and self._hooks.is_turn_over())
                 ):
                     self._postpone(frame, size)
                 else:
@@ -200,7 +200,7 @@ class Connection(Stream):
                 self.pause(_CLOSING)
             else:
                 self._fail(error)
-            hooks.read_done()
+            self._hooks.read_done()
             return
         if frames.is_large:
             self._hold(frames.buffer_bytes if frames.pending_bytes > SCRATCH_BYTES else 0, frames.missing_bytes)
@@ -208,7 +208,7 @@ class Connection(Stream):
             self._hold(0)
         if self._out:
             self._write()
-        hooks.read_done()
+        self._hooks.read_done()
 
     def eof_received(self) -> bool:
         self.has_eof = True
@@ -227,7 +227,7 @@ class Connection(Stream):
 
     def connection_lost(self, exc: Exception | None) -> None:
         rest = self._unserved() if self.is_encrypted and exc is None and not self._is_ended else deque()
-        self.transport = None
+        self.transport = self.shortcut = None
         self._hold(0)
         self._hooks.memory.give(self._postponed_bytes + sum(slot.held_bytes for slot in self._slots))
         self._postponed_bytes = 0
@@ -446,8 +446,8 @@ class Connection(Stream):
 
     def _write(self) -> None:
         out = self._out
-        if len(out) == 1 and self.transport is not None:
-            self.transport.write(out.pop())
+        if len(out) == 1:
+            self.write(out.pop())
         elif out:
             self._out = []
             self.send(out)

@@ -186,7 +186,7 @@ class Dispatcher:
         if key == apis.PRODUCE and native.IS_ON:
             from klamm.server.network.produce_shortcut import ProduceShortcut
 
-            connection.shortcut = ProduceShortcut(self._broker, self._policies, header, connection.request_size_max)
+            connection.shortcut = ProduceShortcut(self._broker, self._policies, header, connection)
         return header
 
     def _call(
