@@ -26,7 +26,7 @@ _GROWTH_STEP: Final = 65536
 _SPARE_BYTES_MAX: Final = 16 * 1024 * 1024
 _UNPACK_SIZE: Final = struct.Struct(">i").unpack_from
 _HEADER: Final = struct.Struct(">hhih")
-_HEADER_START: Final = struct.Struct(">hhi")
+_HEADER_START: Final = struct.Struct(">hhi").unpack_from
 _PREFIX_0: Final = struct.Struct(">ii").pack
 _PREFIX_1: Final = struct.Struct(">iix").pack
 
@@ -43,10 +43,10 @@ class RequestHeader(NamedTuple):
 
 def read_api(frame: memoryview) -> tuple[int, int, int]:
     """(api key, version, correlation id): enough to refuse a request. Raises ProtocolError."""
-    if len(frame) < 8:
-        raise ProtocolError("the request has fewer than 8 bytes, too few for a header")
-    key, version, correlation_id = _HEADER_START.unpack_from(frame)
-    return key, version, correlation_id
+    try:
+        return _HEADER_START(frame)
+    except struct.error:
+        raise ProtocolError("the request has fewer than 8 bytes, too few for a header") from None
 
 
 def read_request_header(frame: memoryview) -> RequestHeader:

@@ -5,6 +5,21 @@ FORM: int
 HAS_FAST_CRC32C: int
 
 def crc32c(data: RecordBytes, value: int = 0, /) -> int: ...
+def append_own(partition: object, batch: bytearray, real_file: type, /) -> tuple[int, int] | None:
+    """Append a coordinator's batch to a `Partition`. Returns its first and last offset; None if it declines."""
+
+def fetch_small(
+    fetch: object,
+    partitions: object,
+    version: int,
+    isolation_level: int,
+    max_bytes: int,
+    may_wait: bool,
+    real_file: type,
+    /,
+) -> bytes | None:
+    """Read for a `Fetch`. Returns the encoded response; no bytes if it `may_wait` and has to; None if it declines."""
+
 def serve_produce(shortcut: object, data: memoryview, size: int, out: list[RecordBytes], /) -> int:
     """Serve the first frames of `data[:size]`, and send their responses or add them to `out`, which is empty.
 

@@ -1,10 +1,13 @@
 /* The module `klamm.native._native`. `_native.pyi` has the signatures. */
 #include "native.h"
 
-#define FORM 5 /* as in __init__.py */
+#define FORM 6 /* as in __init__.py */
 #define FUNCTION(name) {#name, (PyCFunction)(void (*)(void))native_##name, METH_FASTCALL, NULL}
 
-static PyMethodDef methods[] = {FUNCTION(walk), FUNCTION(crc32c), FUNCTION(serve_produce), {NULL, NULL, 0, NULL}};
+static PyMethodDef methods[] = {
+    FUNCTION(walk), FUNCTION(crc32c), FUNCTION(append_own), FUNCTION(serve_produce), FUNCTION(fetch_small),
+    {NULL, NULL, 0, NULL},
+};
 
 static struct PyModuleDef module = {PyModuleDef_HEAD_INIT, "_native", NULL, 0, methods, NULL, NULL, NULL, NULL};
 

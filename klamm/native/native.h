@@ -1,4 +1,5 @@
-/* What the C files share. They use Python's stable ABI and no C library, so one wheel serves all versions of both. */
+/* What the C files share. They use Python's stable ABI, and of the C library only a few system calls, so that one
+ * wheel serves all versions of both. */
 #ifndef KLAMM_NATIVE_H
 #define KLAMM_NATIVE_H
 
@@ -8,7 +9,13 @@
 
 #define GIL_BYTES 65536 /* from so many on other threads may run meanwhile */
 
-#ifndef _WIN32
+#ifdef _WIN32 /* files and sockets are used through Python there */
+#define HAS_DESCRIPTORS 0
+#define pread(...) -1
+#define pwrite(...) -1
+#define write(...) -1
+#else
+#define HAS_DESCRIPTORS 1
 #pragma GCC visibility push(hidden)
 #endif
 
@@ -84,7 +91,48 @@ static inline void write_number(PyObject *object, Slot *slot, int64_t number) {
 /* The name of a method or attribute as a string of Python. */
 #define NAME(name) __extension__({ static PyObject *text; text ? text : (text = PyUnicode_InternFromString(#name)); })
 
-/* produce.c */
+/* These take the result of a call, which is NULL after an error. */
+static inline int has_returned(PyObject *result) {
+    Py_XDECREF(result);
+    return result != NULL;
+}
+
+static inline int is_true(PyObject *result) {
+    Py_XDECREF(result);
+    return result == Py_True;
+}
+
+static inline int64_t number_of(PyObject *result) {
+    int64_t number = result ? as_number(result) : -1;
+    Py_XDECREF(result);
+    return number;
+}
+
+/* append.c */
+/* Positions in a record batch. */
+enum {
+    BASE_OFFSET = 0, LENGTH = 8, LEADER_EPOCH = 12, MAGIC = 16, CRC = 17, ATTRIBUTES = 21, LAST_OFFSET_DELTA = 23,
+    BASE_TIMESTAMP = 27, MAX_TIMESTAMP = 35, PRODUCER_ID = 43, PRODUCER_EPOCH = 51, BASE_SEQUENCE = 53, COUNT = 57,
+    RECORDS = 61,
+};
+
+/* A batch for a partition. The caller sets `partition`, `batch` and `size`, and `check_append` the rest. */
+typedef struct {
+    PyObject *partition, *entry;
+    uint8_t *batch;
+    int64_t size, first_offset, last_offset, max_timestamp, position;
+} Append;
+
+int is_online(PyObject *log);
+void report_failure(PyObject *log); /* takes its directory offline for the OSError that is set */
+int check_append(Append *append);
+int write_batch(const Append *append, PyObject *real_file);
+void count_batch(const Append *append);
+int advance(PyObject *partition); /* returns whether requests may have to be woken */
+PyObject *native_append_own(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
+
+/* fetch.c and produce.c */
+PyObject *native_fetch_small(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
 PyObject *native_serve_produce(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
 
 #ifndef _WIN32

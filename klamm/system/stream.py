@@ -64,7 +64,7 @@ class Stream(asyncio.BufferedProtocol):
         if not self._reasons and self.transport is not None and not self.transport.is_closing():
             self.transport.resume_reading()
 
-    def write(self, data: RecordBytes) -> None:
+    def send_one(self, data: RecordBytes) -> None:
         """Write one chunk. Does nothing if the connection is closed."""
         transport = self.transport
         if transport is None:
@@ -85,9 +85,9 @@ class Stream(asyncio.BufferedProtocol):
         if self.transport is None:
             return
         if len(chunks) == 1:
-            self.write(chunks[0])
+            self.send_one(chunks[0])
         elif sum(map(len, chunks)) < _JOIN_BELOW_BYTES:
-            self.write(b"".join(chunks))
+            self.send_one(b"".join(chunks))
         else:
             self.transport.writelines(chunks if len(chunks) <= _CHUNKS_MAX else _merged(chunks))
 

@@ -1,4 +1,4 @@
-"""Two brokers get the same read events, and only one has the native shortcut for Produce. They must stay alike.
+"""Two brokers get the same read events, and only one uses native code for Produce and Fetch. They must stay alike.
 
 python -m tests.sim.shortcut --seeds 2000 --from N [--sanitize]
 
@@ -32,14 +32,19 @@ if _MODULE := os.environ.get("KLAMM_SANITIZED_MODULE"):  # before klamm looks fo
     sys.modules[_spec.name] = importlib.util.module_from_spec(_spec)
 
 from klamm import native
+from klamm.kproto import errors, records
 from klamm.kproto import metadata_records as m
-from klamm.kproto import records
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.messages.fetch import FetchRequest
+from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.kproto.messages.produce import ProduceRequest
-from klamm.log.disk.memory_disk import MemoryFile
+from klamm.log.disk.disk import RealDisk
+from klamm.log.disk.memory_disk import MemoryDisk, MemoryFile
 from klamm.log.partition import validation
 from klamm.server.network.connection import Connection
+from klamm.server.network.listener import Listener
+from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
+from klamm.system.calls import SYSTEM
+from tests.server.replication import replication_lab
 from tests.server.replication.replication_lab import TOPIC, TOPIC_ID, Lab
 
 NOW_MS = 1_790_000_000_000
@@ -71,13 +76,10 @@ class Client(asyncio.Transport):
         self.received, self.is_closed, self.is_paused, self.unread = b"", False, False, b""
         self.connection = Connection(side.broker.listener, len(side.clients) + 1)
         self.connection.connection_made(self)
-        self._has_shortcut = side.has_shortcut
 
     def send(self, data: bytes) -> None:
         self.unread += data
         while self.unread and not self.is_closed and not self.is_paused:
-            if not self._has_shortcut:
-                self.connection.shortcut = None
             buffer = self.connection.get_buffer(-1)
             size = min(len(buffer), len(self.unread))
             buffer[:size], self.unread = self.unread[:size], self.unread[size:]
@@ -107,13 +109,20 @@ class Client(asyncio.Transport):
 
 
 class Side:
-    """One broker with two topics. Its first client fetches."""
+    """One broker with two topics. Its first two clients fetch."""
 
-    def __init__(self, has_shortcut: bool) -> None:
-        self.lab, self.has_shortcut, self.clients = Lab(), has_shortcut, []
+    def __init__(self, is_native: bool) -> None:
+        self.lab, self.is_native, self.clients = Lab(), is_native, []
+        self.told = []
 
-    async def start(self) -> None:
-        await self.lab.start(1)
+    async def start(self, folder: str | None) -> None:
+        """Without `folder` the logs are in memory."""
+        self.path = folder or "/data"
+        with (
+            mock.patch.object(Listener, "start", return_value=9092),
+            mock.patch.object(replication_lab, "MemoryDisk", RealDisk if folder else MemoryDisk),
+        ):
+            await self.lab.start(1, dirs=(self.path,))
         self.broker = self.lab[1]
         self.broker.broker.kafka_clock = SimpleNamespace(time_ms=lambda: NOW_MS)
         self.broker.listener.is_turn_over = lambda: False
@@ -123,11 +132,22 @@ class Side:
             leader=1, leader_epoch=0, partition_epoch=0, directories=[bytes(15) + b"\1"],
         )  # fmt: skip
         self.lab.publish(m.TopicRecord(name=OTHER, topic_id=OTHER_ID), partition)
-        for _ in range(3):
+        for _ in range(4):
             self.clients.append(Client(self))
 
+    def send(self, at: int, data: bytes) -> None:
+        native.IS_ON = self.is_native
+        try:
+            self.clients[at].send(data)
+        finally:
+            native.IS_ON = True
+
     def state(self) -> dict:
-        state = {"clients": [(each.received, each.is_closed, each.unread) for each in self.clients]}
+        state = {
+            at: (each.received[-300:], hash(each.received), each.is_closed, len(each.unread))
+            for at, each in enumerate(self.clients)
+        }
+        state["told"] = self.told
         state["requests"] = {key: count.requests for key, count in self.broker.broker.request_counts.by_key.items()}
         for partition in self.broker.replicas:
             log, segment = partition.log, partition.log.active_segment
@@ -135,6 +155,7 @@ class Side:
                 continue
             state[partition.topic[0], partition.index] = (
                 (partition.append_count, partition.failed_append_count, partition.bytes_in, len(partition.waiters)),
+                (partition.fetch_count, partition.bytes_out),
                 (log.next_offset, log.log_end_offset, log.high_watermark, log.last_stable_offset, log.synced_offset),
                 (log.producers.producers, log.producers.map_end_offset, log.producers.high_watermark),
                 (segment.base_offset, segment.size, segment.written_size, segment.bytes_since_index_entry),
@@ -142,19 +163,48 @@ class Side:
             )
         return state
 
-    def files(self, path: str = "/data") -> dict[str, bytes]:
+    def files(self, below: str = "") -> dict[str, bytes]:
         disk, found = self.broker.disk, {}
-        for name in disk.list_directory(path):
-            inner = f"{path}/{name}"
-            found |= self.files(inner) if disk.is_directory(inner) else {inner: disk.read(inner)}
+        for name in disk.list_directory(self.path + below):
+            inner, path = f"{below}/{name}", f"{self.path}{below}/{name}"
+            found |= self.files(inner) if disk.is_directory(path) else {inner: disk.read(path)}
         return found
+
+
+class Consumer:
+    """What a consumer remembers."""
+
+    def __init__(self, chance: random.Random, side: Side) -> None:
+        self.log_start_offset = lambda *partition: getattr(side.broker.log_dirs.get(*partition), "log_start_offset", 0)
+        self.version, self.isolation_level = chance.randrange(4, 19), chance.randrange(2)
+        partitions = [(TOPIC, TOPIC_ID, index) for index in range(PARTITIONS)] + [(OTHER, OTHER_ID, 0)]
+        self.offsets = dict.fromkeys(chance.sample(partitions, chance.choice([1, 2, 4])), 0)
+        self.sent: dict[tuple[str, int], int] = {}
+        self.session_id, self.epoch = 0, chance.choice([0, -1]) if self.version >= 7 else -1
+        self._read = 0
+
+    def read(self, received: bytes) -> None:
+        """The last response, if there is a new one."""
+        if data := received[self._read + (9 if self.version >= 12 else 8) :]:
+            self._read, response = len(received), FetchResponse.decode(data, self.version)
+            if self.epoch >= 0:
+                self.session_id, self.epoch = response.session_id, self.epoch + 1 if response.session_id else 0
+            for topic in response.responses:
+                for row in topic.partitions:
+                    for key in self.offsets:
+                        if key[2] == row.partition_index and (key[0] == topic.topic or key[1] == topic.topic_id):
+                            ends = [batch.next_offset for batch in records.batches(row.records or b"")]
+                            if row.error_code == errors.OFFSET_OUT_OF_RANGE:
+                                ends = [self.log_start_offset(key[0], key[2])]
+                            self.offsets[key] = max([self.offsets[key], row.log_start_offset, *ends])
 
 
 class Run:
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
-        self.sides = Side(has_shortcut=True), Side(has_shortcut=False)
-        self.versions = [self.random.randrange(3, 14) for _ in range(3)]
+        self.sides = Side(is_native=True), Side(is_native=False)
+        self.versions = [self.random.randrange(3, 14) for _ in range(4)]
+        self.consumers = [Consumer(self.random, side) for side in self.sides]
         self.oddness = self.random.choice([0.003, 0.02, 0.05])
         self.sent: list[bytes] = []
         self.sequences: dict[tuple, int] = {}
@@ -221,7 +271,7 @@ class Run:
         return struct.pack(">i", len(data)) + data
 
     def produce(self) -> None:
-        at = self.random.choice([1, 2])
+        at = self.random.choice([2, 3])
         self.sequences.clear()
         self.versions[at] = self.usually(self.versions[at], 3, 8, 9, 13)
         data = b"".join(self.request(self.versions[at]) for _ in range(self.random.choice([1, 1, 3])))
@@ -232,22 +282,41 @@ class Run:
             if side.clients[at].is_closed:
                 side.clients.append(side.clients[at])
                 side.clients[at] = Client(side)
-            side.clients[at].send(data[:cut])
-            side.clients[at].send(data[cut:])
+            side.send(at, data[:cut])
+            side.send(at, data[cut:])
 
     def fetch(self) -> None:
-        """A long poll at the end of a partition, unless one is waiting."""
-        partition = next(iter(self.sides[0].broker.replicas), None)
-        if partition is not None and not self.sides[0].clients[0].connection.waiting_apis:
-            row = FetchRequest.FetchTopic
-            asked = row.FetchPartition(
-                partition=partition.index, fetch_offset=partition.high_watermark, partition_max_bytes=1 << 20
-            )
-            topics = [row(topic=partition.topic, partitions=[asked])]
-            level = self.random.randrange(2)
-            data = self.frame(1, 6, FetchRequest(max_wait_ms=10**6, min_bytes=1, isolation_level=level, topics=topics))
-            for side in self.sides:
-                side.clients[0].send(data)
+        """One of the two consumers continues where its last response has ended, unless it still waits for that."""
+        at, usually = self.random.randrange(2), self.usually
+        client, consumer = self.sides[0].clients[at], self.consumers[at]
+        if client.connection.waiting_apis or client.is_closed:
+            return
+        consumer.read(client.received)
+        row, topics = FetchRequest.FetchTopic, []
+        for (name, topic_id, index), offset in consumer.offsets.items():
+            if consumer.epoch <= 0 or offset != consumer.sent.get((name, index)) or usually(False, True):
+                consumer.sent[name, index] = offset
+                asked = row.FetchPartition(
+                    partition=usually(index, 9),
+                    fetch_offset=usually(offset, 0, offset + 1, offset - 1, -1),
+                    partition_max_bytes=usually(1 << 20, 0, 100, -1),
+                    current_leader_epoch=usually(-1, 0, 1) if consumer.version >= 9 else -1,
+                    last_fetched_epoch=usually(-1, 0) if consumer.version >= 12 else -1,
+                )
+                named = {"topic_id": topic_id} if consumer.version >= 13 else {"topic": name}
+                topics.append(row(partitions=[asked], **named))
+        request = FetchRequest(
+            max_wait_ms=self.random.choice([10**6, 10**6, 0]),
+            min_bytes=usually(1, 0, 200),
+            max_bytes=usually(1 << 20, 0, 150, 400),
+            isolation_level=consumer.isolation_level,
+            session_id=consumer.session_id,
+            session_epoch=consumer.epoch,
+            topics=topics,
+        )
+        data = self.frame(1, consumer.version, request)
+        for side in self.sides:
+            side.send(at, data)
 
     def configure(self) -> None:
         name = self.random.choice(list(SETTINGS))
@@ -287,6 +356,17 @@ class Run:
                 partition.append(memoryview(bytearray(batch)), NOW_MS, 1, validation.COORDINATOR)
             side.broker.replicas.read_done()
 
+    def append_own(self) -> None:
+        """As a coordinator does, which also gets each new high watermark."""
+        index, count = self.random.randrange(PARTITIONS), self.random.randrange(1, 4)
+        batch = records.build_batch([records.Record(n, NOW_MS, b"k", b"own") for n in range(count)])
+        for side in self.sides:
+            with suppress(KafkaError), mock.patch.object(native, "IS_ON", side.is_native):
+                own = LocalCoordinatorPartition(side.broker.replicas.get(TOPIC, index), side.broker.broker.kafka_clock)
+                own.on_high_watermark(side.told.append)
+                side.told.append(own.append(batch))
+            side.broker.replicas.read_done()
+
     def delete_records(self) -> None:
         index = self.random.randrange(PARTITIONS)
         for side in self.sides:
@@ -294,14 +374,15 @@ class Run:
                 side.broker.replicas.get(TOPIC, index).delete_records(-1)
 
     def fail_disk(self) -> None:
-        with mock.patch.object(MemoryFile, "pwrite", side_effect=OSError(errno.ENOSPC, "the disk is full")):
-            self.produce()
+        method, request = self.random.choice([("pwrite", self.produce), ("pread", self.fetch)])
+        with mock.patch.object(MemoryFile, method, side_effect=OSError(errno.EIO, "the disk has failed")):
+            request()
 
-    async def run(self, steps: int) -> None:
+    async def run(self, steps: int, folder: str | None) -> None:
         for side in self.sides:
-            await side.start()
+            await side.start(folder and f"{folder}/{side.is_native}")
         try:
-            kinds = {self.produce: 40, self.fetch: 6, self.configure: 2, self.use_transaction: 2}
+            kinds = {self.produce: 40, self.fetch: 50, self.append_own: 3, self.configure: 2, self.use_transaction: 2}
             kinds |= {self.change_leader: 0.7, self.delete_records: 0.5}
             for step in range(steps):
                 (kind,) = self.random.choices(list(kinds), list(kinds.values()))
@@ -311,8 +392,9 @@ class Run:
                 for _ in range(100):
                     await asyncio.sleep(0)
                     clients = [client for side in self.sides for client in side.clients]
-                    for client in clients:
-                        client.send(b"")
+                    for side in self.sides:
+                        for at in range(4):
+                            side.send(at, b"")
                     if all(side.broker.broker.runtime.steps.is_idle for side in self.sides) and not any(
                         client.is_paused and not client.is_closed for client in clients
                     ):
@@ -326,9 +408,9 @@ class Run:
         assert self.sides[0].files() == self.sides[1].files()
 
 
-def run(seeds: range, steps: int = 100) -> Counter:
-    """Returns how many requests the shortcut has served and declined. Raises AssertionError."""
-    totals, serve = Counter(), native.c.serve_produce
+def run(seeds: range, steps: int = 150) -> Counter:
+    """Returns how many requests native code has served and declined. Raises AssertionError."""
+    totals, serve, fetch = Counter(), native.c.serve_produce, native.c.fetch_small
 
     def counted(shortcut, data: memoryview, size: int, out: list) -> int:
         """With a copy that has no byte to spare, so that a sanitizer notices each read beyond it."""
@@ -338,7 +420,12 @@ def run(seeds: range, steps: int = 100) -> Counter:
         totals.update(served=shortcut.header.count.requests - before, declined=0 <= served < size)
         return served
 
-    with mock.patch.object(native.c, "serve_produce", counted):
+    def counted_fetch(*arguments) -> bytes | None:
+        response = fetch(*arguments)
+        totals["fetches declined" if response is None else "fetches served" if response else "fetches waiting"] += 1
+        return response
+
+    with mock.patch.multiple(native.c, serve_produce=counted, fetch_small=counted_fetch):
         for seed in seeds:
             try:
                 asyncio.run(_run(seed, steps))
@@ -348,7 +435,8 @@ def run(seeds: range, steps: int = 100) -> Counter:
 
 
 async def _run(seed: int, steps: int) -> None:
-    await Run(seed).run(steps)
+    with tempfile.TemporaryDirectory() as folder, mock.patch.object(SYSTEM, "sync_file"):
+        await Run(seed).run(steps, None if seed % 3 else folder)
 
 
 def run_sanitized(arguments: list[str]) -> subprocess.CompletedProcess[str]:
@@ -380,7 +468,7 @@ def main() -> int:
     assert native.IS_ON and (_MODULE or native.c.__file__) == native.c.__file__, "klamm has no native part"
     logging.disable(logging.CRITICAL)
     totals = run(range(options.first, options.first + options.seeds))
-    print(f"{options.seeds} seeds are alike: the shortcut served {totals['served']}, and declined {totals['declined']}")
+    print(f"{options.seeds} seeds are alike; native code: {dict(totals)}")
     return 0
 
 

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.skipif(not native.IS_ON, reason="klamm has no native pa
 
 def test_both_give_the_same_responses_and_files():
     totals = shortcut.run(range(SEED, SEED + 15))
-    assert totals["served"] > 300 < totals["declined"]
+    assert len(totals) == 5 and min(totals.values()) > 20, "each kind of request is served, and declined"
 
 
 @pytest.mark.slow

@@ -12,12 +12,15 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable
 from functools import partial
+from typing import Any
 
+from klamm import native
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
+from klamm.log.disk.disk import RealFile
 from klamm.log.partition.log_reader import EMPTY, FetchData
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.runtime.reply import Reply
@@ -40,9 +43,16 @@ _IDLE = missing(-1, errors.NONE)
 _NOT_THERE = frozenset({errors.UNKNOWN_TOPIC_OR_PARTITION, errors.UNKNOWN_TOPIC_ID})
 
 
-def handle(
+def handle_directly(
     broker: Broker, context: RequestContext, request: FetchRequest
-) -> FetchResponse | Reply[Message | None] | Work[FetchResponse]:
+) -> FetchResponse | bytes | Reply[Any] | Work[FetchResponse]:
+    """No policy looks at the response, so native code may read and encode it."""
+    return handle(broker, context, request, native.IS_ON)
+
+
+def handle(
+    broker: Broker, context: RequestContext, request: FetchRequest, is_native: bool = False
+) -> FetchResponse | bytes | Reply[Any] | Work[FetchResponse]:
     if request.replica_id >= 0 or request.replica_state.replica_id >= 0:
         return follower_fetch.serve(broker, context, request)
     by_id = context.api_version >= 13
@@ -58,6 +68,11 @@ def handle(
     reading = _Reading(broker, context, request, fetch)
     if fetch.incremental and len(fetch.wants) > large_fetch.LARGE:
         return large_fetch.read_and_respond(reading)
+    if is_native and request.min_bytes == 1 and (encoded := reading.read_natively(reading.may_wait())) is not None:
+        if encoded:
+            return encoded
+        reading.wait(reading.finish_natively)
+        return reading.reply
     if reading.read(fetch.wants.values(), request.max_wait_ms > 0) or not reading.wait(reading.finish):
         return reading.response()
     return reading.reply
@@ -75,7 +90,18 @@ def _refuse(request: FetchRequest, by_id: bool, code: int) -> FetchResponse:
 class _Reading:
     """One fetch: reads, and if there is too little data, waits and reads again."""
 
-    __slots__ = ("_broker", "_context", "_has_idle", "_max_bytes", "_request", "_size", "fetch", "reply", "results")
+    __slots__ = (
+        "_broker",
+        "_context",
+        "_has_idle",
+        "_max_bytes",
+        "_poll",
+        "_request",
+        "_size",
+        "fetch",
+        "reply",
+        "results",
+    )
 
     def __init__(self, broker: Broker, context: RequestContext, request: FetchRequest, fetch: Fetch) -> None:
         self._broker, self._context, self._request, self.fetch = broker, context, request, fetch
@@ -85,6 +111,7 @@ class _Reading:
         if broker.policies is not None and broker.policies.quotas is not None:
             self._max_bytes = int(min(self._max_bytes, broker.policies.quotas.fetch_bytes_max(context)))
         self._size, self._has_idle = 0, False
+        self._poll = context.long_poll if request.min_bytes <= 1 else None  # a test may rely on a larger minimum
 
     def begin(self) -> None:
         """Discard what was read."""
@@ -230,24 +257,29 @@ class _Reading:
         """The end offset up to which clients can read the replica now."""
         return -1 if want.replica is None else want.replica.visible_end(self._request.isolation_level)
 
+    def may_wait(self) -> bool:
+        """Whether it would wait if there were too little data."""
+        if self._request.max_wait_ms <= 0 or self._broker.fetch_max_wait_ms <= 0 or not self.fetch.wants:
+            return False
+        return self._poll is None or not self._poll.is_followed
+
     def wait(self, done: Callable[[], None], *, has_moved: bool = False) -> bool:
         """Call `done` when `min_bytes`, or `max_bytes` if that is less, have come, or `max_wait_ms` is over.
 
         `has_moved`: more has come since partitions were read.
         False: there is nothing to wait for. What was read may be less, as it ends with whole batches.
         """
+        if not self.may_wait():
+            return False
         request, wants = self._request, self.fetch.wants
         wait_ms = min(request.max_wait_ms, self._broker.fetch_max_wait_ms)
-        poll = self._context.long_poll if request.min_bytes <= 1 else None  # a test may rely on a larger minimum
-        if wait_ms <= 0 or not wants or (poll is not None and poll.is_followed):
-            return False
         min_bytes = min(request.min_bytes, self._max_bytes)
         waiting = WaitingFetch(min_bytes, request.isolation_level, wants.values(), self._find, done)
         # After a compaction, offsets can suggest more data than there is.
         if (self._size or has_moved) and waiting.has_enough():
             return False
-        self.reply: Reply[Message | None] = Reply()
-        waiting.begin(self._broker.clock, wait_ms, poll)
+        self.reply: Reply[Message | bytes | None] = Reply()
+        waiting.begin(self._broker.clock, wait_ms, self._poll)
         return True
 
     def finish(self) -> None:
@@ -255,6 +287,20 @@ class _Reading:
         self._size, self._has_idle = 0, False
         self.read(self.fetch.wants.values())
         self.reply.resolve(self.response())
+
+    def read_natively(self, may_wait: bool) -> bytes | None:
+        """`read` and `response` of a small fetch, encoded. No bytes if it has to wait; None if it needs Python."""
+        replicas, version = self._broker.replicas, self._context.api_version
+        if replicas.selects_by_rack or self._max_bytes <= 0:
+            return None
+        partitions, level = replicas.led(by_id=version >= 13), self._request.isolation_level
+        return native.c.fetch_small(self.fetch, partitions, version, level, self._max_bytes, may_wait, RealFile)
+
+    def finish_natively(self) -> None:
+        if (encoded := self.read_natively(False)) is None:
+            self.finish()
+        else:
+            self.reply.resolve(encoded)
 
 
 def _data(want: Want, log: PartitionLog, found: FetchData, isolation_level: int) -> Data:

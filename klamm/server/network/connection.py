@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
+from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
 
 from klamm import native
@@ -330,11 +331,14 @@ class Connection(Stream):
                 self._out += response
                 return
             size = 0
-        slot = _Slot(int.from_bytes(frame[:2], "big"), size)
-        self._add(slot)
+        slot = _Slot(frame[0] << 8 | frame[1] if len(frame) > 1 else -1, size)
+        if size or self._slots:
+            self._add(slot)
+        else:
+            self._slots.append(slot)
         if isinstance(response, Reply):
             self._pending_count += 1
-            response.then(lambda result: self._resolved(slot, result))
+            response.then(partial(self._resolved, slot))
         else:
             slot.response = response
 
@@ -415,8 +419,12 @@ class Connection(Stream):
             self._fail(result)
             return
         self.active_s = self._now()
-        slot.response = result
         self._pending_count -= 1
+        if len(result) == 1 == len(self._slots) and not (self._reasons or slot.held_bytes or self._out or self.has_eof):
+            self._slots.clear()  # it was the only request, and nothing waits for its end
+            self.send_one(result[0])
+            return
+        slot.response = result
         if self._postponed:
             self._serve_later()  # not now: the code that resolved the reply may not have finished
         self._flush()
@@ -447,7 +455,7 @@ class Connection(Stream):
     def _write(self) -> None:
         out = self._out
         if len(out) == 1:
-            self.write(out.pop())
+            self.send_one(out.pop())
         elif out:
             self._out = []
             self.send(out)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from functools import partial
 from types import GeneratorType
 from typing import TYPE_CHECKING, Any, Final
 
@@ -92,23 +92,24 @@ class Dispatcher:
                 return _unsupported(route.api, version, high, frame, correlation_id)
             header = self._session(connection, route, frame)
         header.count.requests += 1
-        route = header.route
-        is_in_turn = route.is_pipelined and connection.id in self._produces
-        if is_in_turn or len(frame) > route.small_frame_bytes or route.is_forwarded:
+        route, broker = header.route, self._broker
+        if len(frame) > route.direct_bytes or (
+            self._produces and route.is_pipelined and connection.id in self._produces
+        ):
             return self._call(connection, header, frame, correlation_id)
         small = None if route.read_small is None else route.read_small(frame, header.body_at, version)
-        if self._broker.policies is not None and not self._allows(header, small):
+        if broker.policies is not None and not self._allows(header, small):
             return self._call(connection, header, frame, correlation_id)
         request: Message | None = None
         try:
             if small is not None:
-                result: Any = route.handle_small(self._broker, header.context, small)
+                result: Any = route.handle_small(broker, header.context, small)
             else:
                 # A frame in the scratch buffer is valid only until this returns. That is enough for Produce: the log
                 # writes batches of that size at once.
-                body = frame if route.is_pipelined else bytes(frame)
-                request, _ = route.request.decode_from(body, header.body_at, version)
-                result = route.handle(self._broker, header.context, request)
+                body = frame if route.is_pipelined else frame.tobytes()
+                request = route.request.decode_from(body, header.body_at, version)[0]
+                result = route.handle_directly(broker, header.context, request)
             if type(result) is GeneratorType:
                 try:
                     result = resumed(result, next(result))
@@ -116,24 +117,49 @@ class Dispatcher:
                     result = done.value
         except Exception as error:
             result = error_response(route, version, error, request)
+        if type(result) is not Reply:
+            return self._encoded(header, correlation_id, request, result)
+        later: Reply[Encoded] = Reply()
+        result.then(partial(self._resolved, later, header, correlation_id, request))
+        return later
+
+    def _encoded(
+        self, header: KnownHeader, correlation_id: int, request: Message | None, result: HandlerResult
+    ) -> Encoded | Reply[Encoded]:
+        """The bytes for the result of a handler: at once if it is a short response, else by a `Call`."""
+        route, version = header.route, header.version
         if type(result) is bytes:
             return [response_prefix(len(result), correlation_id, version >= route.tagged_from) + result]
         if result is None:
             return []
-        watch = self._broker.request_counts.watch
-        if isinstance(result, Message):
-            if route.is_short(result):
-                if watch is not None:
+        if isinstance(result, Message) and (route.has_short_responses or route.is_short(result)):
+            try:
+                chunks = encode_response(result, version, correlation_id, version >= route.tagged_from)
+            except ProtocolError:
+                pass  # below it becomes an error that can be sent
+            else:
+                if (watch := self._broker.request_counts.watch) is not None:
                     watch(header.context, result)
-                with suppress(ProtocolError):  # below it becomes an error that can be sent
-                    return encode_response(result, version, correlation_id, version >= route.tagged_from)
-        elif route.has_short_responses and isinstance(result, Reply):
-            if watch is not None:
-                watch(header.context, result)
-            return _encoded_later(result, route, version, correlation_id)
+                return chunks
         call = Call(self._broker, header, correlation_id=correlation_id)
         call.request = request
         return self._steps.begin(call.serve(result))
+
+    def _resolved(
+        self, later: Reply[Encoded], header: KnownHeader, correlation_id: int, request: Message | None, result: Any
+    ) -> None:
+        """The end of a long poll, or an acknowledgement. It needs no task, and no turn of the event loop."""
+        try:
+            if isinstance(result, Exception):
+                result = _raised(result)
+            chunks = self._encoded(header, correlation_id, request, result)
+        except Exception as error:
+            later.resolve(error)
+        else:
+            if isinstance(chunks, Reply):
+                chunks.then(later.resolve)
+            else:
+                later.resolve(chunks)
 
     def _allows(self, header: KnownHeader, small: SmallRequest | None) -> bool:
         """Whether the policies leave a request as it is. ACLs can only be checked here for one that names one topic."""
@@ -216,23 +242,11 @@ class Dispatcher:
             has_effect.resolve(None)
 
 
-def _encoded_later(reply: Reply[Message | None], route: Route, version: int, correlation_id: int) -> Reply[Encoded]:
-    """The bytes of a long poll or an acknowledgement: no task, no turn of the event loop."""
-    later: Reply[Encoded] = Reply()
-
-    def resolved(response: Message | Exception | None) -> None:
-        try:
-            if response is None:
-                later.resolve([])
-                return
-            if isinstance(response, Exception):
-                response = error_response(route, version, response)
-            later.resolve(encode_response(response, version, correlation_id, version >= route.tagged_from))
-        except ProtocolError as error:
-            later.resolve(error)
-
-    reply.then(resolved)
-    return later
+def _raised(error: Exception) -> Reply[Any]:
+    """The error as the result of a handler, for which a `Call` makes the response."""
+    failed: Reply[Any] = Reply()
+    failed.resolve(error)
+    return failed
 
 
 def _unsupported(api: apis.Api, version: int, high: int, frame: memoryview, correlation_id: int) -> Encoded:

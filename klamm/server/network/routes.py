@@ -69,7 +69,9 @@ class Route:
     __slots__ = (
         "_arrays",
         "api",
+        "direct_bytes",
         "handle",
+        "handle_directly",
         "handle_small",
         "has_short_responses",
         "is_forwarded",
@@ -78,7 +80,6 @@ class Route:
         "request",
         "response",
         "row",
-        "small_frame_bytes",
         "tagged_from",
     )
 
@@ -87,8 +88,8 @@ class Route:
         self.row = row
         self.is_forwarded = listener == apis.BROKER and row.responder is Responder.CONTROLLER
         self.is_pipelined = row.is_pipelined
-        # Requests of Produce are mostly records.
-        self.small_frame_bytes = SCRATCH_BYTES if self.is_pipelined else SMALL_FRAME_BYTES
+        self.direct_bytes = -1 if self.is_forwarded else SCRATCH_BYTES if self.is_pipelined else SMALL_FRAME_BYTES
+        """The largest frame that needs no `Call`. Requests of Produce are mostly records."""
         self.has_short_responses = row.has_short_responses
         self.tagged_from = api.high + 1
         """The first version whose response header has tagged fields."""
@@ -100,6 +101,8 @@ class Route:
         self._arrays = () if row.has_short_responses else _arrays(self.response)
         handler = importlib.import_module(f"klamm.server.handlers.{row.handler}")
         self.handle: Handler = handler.handle
+        self.handle_directly: Handler = getattr(handler, "handle_directly", self.handle)
+        """For requests that no policy concerns. Its response may be encoded."""
         self.read_small: ReadSmall | None = getattr(handler, "read_small", None)
         self.handle_small: HandleSmall = getattr(handler, "handle_small", self.handle)
 

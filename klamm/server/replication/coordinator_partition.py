@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from klamm import native
 from klamm.kproto.schema import RecordBytes
+from klamm.log.disk.disk import RealFile
 from klamm.log.partition import validation
 
 if TYPE_CHECKING:
@@ -22,8 +24,10 @@ class LocalCoordinatorPartition:
 
     def append(self, batch: bytes) -> tuple[int, int]:
         """Append one batch; returns its first and last offset. Raises KafkaError."""
-        now_ms = self._clock.time_ms()
-        appended = self._partition.append(memoryview(bytearray(batch)), now_ms, origin=validation.COORDINATOR)
+        own = bytearray(batch)
+        if native.IS_ON and (offsets := native.c.append_own(self._partition, own, RealFile)) is not None:
+            return offsets
+        appended = self._partition.append(memoryview(own), self._clock.time_ms(), origin=validation.COORDINATOR)
         self._partition.wake_followers()  # timers and responses of other brokers lead to appends, too
         return appended.base_offset, appended.last_offset
 
