@@ -127,6 +127,8 @@ def decompress_small(codec: int, data: _Bytes, size_bytes_max: int) -> bytes | N
         if codec == LZ4 and data[:5] == _LZ4_USUAL_START and (frame := library("lz4.frame")) is not None:
             opened, _, is_complete = frame.decompress_chunk(frame.create_decompression_context(), data, size_bytes_max)
             return opened if is_complete else None
+        if codec == SNAPPY and data[:8] != _XERIAL_MAGIC:
+            return _snappy_block(data, size_bytes_max, size_bytes_max)
         # zstd is decompressed in tiny steps if the limit is low.
         parts = decompressed(codec, data, DECOMPRESSED_SIZE_BYTES_MAX if codec == ZSTD else size_bytes_max)
         whole = b""
@@ -231,7 +233,7 @@ def _decompress_snappy(data: memoryview, size_bytes_max: int) -> Iterator[bytes]
         position += size
 
 
-def _snappy_block(block: memoryview, room: int, size_bytes_max: int) -> bytes:
+def _snappy_block(block: _Bytes, room: int, size_bytes_max: int) -> bytes:
     cramjam = _cramjam("snappy")
     try:
         size = cramjam.snappy.decompress_raw_len(block)

@@ -60,7 +60,12 @@ def walk_in_python(
     for i in range(index, count):
         begin = position = at
         try:
-            length, at = (one[n], at + 1) if (n := data[at]) < 128 else read_varint(data, at)
+            if (n := data[at]) < 128:
+                length, at = one[n], at + 1
+            elif not n & 1 and (more := data[at + 1]) < 128:  # most lengths have one byte or two
+                length, at = (more << 6) + (n >> 1) - 64, at + 2
+            else:
+                length, at = read_varint(data, at)
         except IndexError:
             return BROKEN, i, begin, -1, -1
         except ValueError:
@@ -77,15 +82,19 @@ def walk_in_python(
             key, at = (one[n], at + 1) if (n := data[at]) < 128 else read_varint(data, at)
             if key > 0:
                 at += key
-            value, at = (one[n], at + 1) if (n := data[at]) < 128 else read_varint(data, at)
-            if value > 0:
-                at += value
+            if (n := data[at]) < 128:
+                at += 1 if n & 1 else 1 + (n >> 1)
+            elif not n & 1 and (more := data[at + 1]) < 128:
+                at += (more << 6) + (n >> 1) - 62
+            else:
+                value, at = read_varint(data, at)
+                at += max(value, 0)
             at = at + 1 if data[at] == 0 else _after_headers(data, at)
         except (IndexError, ValueError):
             return BROKEN, i, begin, -1, -1
         if at > end or (has_exact_lengths and at - position != length) or (i == count - 1 and at != end):
             return BROKEN, i, begin, -1, -1
-        timestamp = wrap(base_timestamp + delta)
+        timestamp = wrap(base_timestamp + delta) if delta else base_timestamp
         if key < 0 and needs_keys:
             return WITHOUT_KEY, i, at, timestamp, offset
         if timestamp != -1 and not earliest <= timestamp <= latest:

@@ -239,11 +239,13 @@ class PartitionLog:
         first_offset = self.next_offset
         last_offset = first_offset + delta
         if producer_id >= 0:
-            duplicate = self._check_producer(batch, attributes, producer_id, epoch, sequence, delta, origin)
-            if duplicate is not None:
+            if origin != validation.CLIENT:
+                self._check_own(batch, attributes, producer_id, epoch)
+            elif duplicate := self.producers.check(
+                producer_id, epoch, sequence, (sequence + delta) & 0x7FFFFFFF, attributes & records.TRANSACTIONAL != 0
+            ):
                 return self._duplicate(duplicate)
-        is_full = self._must_roll(size, last_offset, max_timestamp, now_ms)
-        segment = self.roll() if is_full else self.active_segment
+        segment = self.roll() if self._must_roll(size, last_offset, max_timestamp, now_ms) else self.active_segment
         position = segment.size
         _ = segment.file  # fails before anything changes if no file descriptor is free
         _PACK_OFFSET(batch, 0, first_offset)
@@ -266,25 +268,12 @@ class PartitionLog:
         append_time = now_ms if config.is_log_append_time else -1
         return _new(Appended, (first_offset, last_offset, append_time, self.log_start_offset, written, False))
 
-    def _check_producer(
-        self,
-        batches: memoryview,
-        attributes: int,
-        producer_id: int,
-        epoch: int,
-        sequence: int,
-        delta: int,
-        origin: int,
-    ) -> BatchMetadata | None:
-        """The original batch if this one is a duplicate. Raises KafkaError if the producer must not append it."""
-        transactional = attributes & records.TRANSACTIONAL != 0
-        if origin == validation.CLIENT:
-            return self.producers.check(producer_id, epoch, sequence, (sequence + delta) & 0x7FFFFFFF, transactional)
+    def _check_own(self, batches: memoryview, attributes: int, producer_id: int, epoch: int) -> None:
+        """Raises KafkaError if a coordinator must not append this batch or marker for a producer."""
         if not attributes & records.CONTROL:
-            self.producers.check_epoch(producer_id, epoch, transactional)
+            self.producers.check_epoch(producer_id, epoch, attributes & records.TRANSACTIONAL != 0)
         elif (marker := read_marker(batches)) is not None:
             self.producers.check_marker(producer_id, epoch, marker[1])
-        return None
 
     def _duplicate(self, batch: BatchMetadata) -> Appended:
         written = self.last_write
@@ -568,7 +557,7 @@ class PartitionLog:
         if end_offset == self.high_watermark:
             return False
         self.high_watermark = end_offset
-        self.update_last_stable_offset()
+        self.last_stable_offset = self.producers.last_stable_offset(end_offset, self.log_start_offset)
         return True
 
     @property

@@ -232,7 +232,7 @@ def handle_small(
         except KafkaError as error:
             outcome = _without_frames(error)
         outcomes.append((index, partition, outcome))
-        if type(outcome) is Appended and not must_wait(partition, outcome, acks):
+        if type(outcome) is Appended and outcome.written is None and (acks >= 0 or partition.replication is None):
             encoded += _RESULT(index, outcome[0], outcome[2], outcome[3], no_errors)[:size]
         else:
             is_done = False

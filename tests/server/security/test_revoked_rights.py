@@ -65,7 +65,7 @@ async def test_a_producer() -> None:
             code: int = response.responses[0].partition_responses[0].error_code
             return code
 
-        assert [await produce(), await produce()] == [0, 0]
+        assert [await produce() for _ in range(3)] == [0, 0, 0]
         await revoke(admin)
         assert await produce() == errors.TOPIC_AUTHORIZATION_FAILED
 

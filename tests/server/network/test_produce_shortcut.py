@@ -1,0 +1,128 @@
+"""What Produce costs, and when its native shortcut must step aside. `tests/sim/shortcut.py` compares it with Python."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import sys
+from itertools import count
+from types import SimpleNamespace
+
+import pytest
+
+from klamm import native
+from klamm.client.sasl_login import SaslLogin
+from klamm.kproto import compression, errors
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest
+from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
+from klamm.kproto.records import Record, build_batch
+from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
+from tests.counting import Meter
+from tests.server.read_events import Peer, plain_node
+from tests.server.security.test_revoked_rights import RULES, topic_for_alice
+from tests.server.security.test_sasl_listener import Client, broker
+
+_producer_ids = count(1)
+counted_here = pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="the bounds are counted with Python 3.11")
+ACLS = {"authorizer.class.name": STANDARD_AUTHORIZER, "allow.everyone.if.no.acl.found": "true"}
+
+
+def request(served, partitions=1, codec=0, size=100, **producer) -> ProduceRequest:
+    batch = build_batch([Record(0, served.node.clock.time_ms(), None, bytes(size))], compression=codec, **producer)
+    row = ProduceRequest.TopicProduceData
+    rows = [row.PartitionProduceData(index=index, records=batch) for index in range(partitions)]
+    topic_id = served.node.broker.metadata.image.topics.by_name["t"].topic_id
+    return ProduceRequest(
+        acks=-1, timeout_ms=10_000, topic_data=[row(name="t", topic_id=topic_id, partition_data=rows)]
+    )
+
+
+async def bytecodes(served, version, partitions=1, codec=0, has_id=False) -> int:
+    """Those of a request once the caches are warm."""
+    peer, meter, producer_id = Peer(served), Meter(), next(_producer_ids)
+    for sequence in range(4):
+        producer = {"producer_id": producer_id, "producer_epoch": 0, "base_sequence": sequence} if has_id else {}
+        frame = peer.frame(request(served, partitions, codec, **producer), version)
+        with meter:
+            peer.send(frame)
+        (topic,) = (await peer.response()).responses
+        assert [row.error_code for row in topic.partition_responses] == [errors.NONE] * partitions
+    return min(meter.counts)
+
+
+BOUNDS = {
+    (3, 1, compression.NONE, False): (195, 1650),
+    (7, 1, compression.NONE, True): (195, 1900),
+    (7, 12, compression.NONE, True): (195, 16200),
+    (10, 1, compression.LZ4, False): (245, 1780),
+    (13, 1, compression.SNAPPY, True): (450, 2200),
+    (13, 1, compression.NONE, False): (195, 1700),
+}
+"""Version, partitions, codec, with a producer id -> a little more than the bytecodes with native code and without."""
+
+
+@counted_here
+async def test_produce_stays_cheap(tmp_path) -> None:
+    async with plain_node(tmp_path / "data") as served:
+        await served.create("t", 12)
+        counts = {form: await bytecodes(served, *form) for form in BOUNDS}
+    assert {form: count for form, count in counts.items() if count > BOUNDS[form][not native.IS_ON]} == {}
+
+
+async def test_acls_and_the_quota_of_another_client_cost_little() -> None:
+    async with plain_node(None) as served:
+        await served.create("t")
+        plain = await bytecodes(served, 13)
+    async with plain_node(None, **ACLS) as served:
+        await served.create("t")
+        row = AlterClientQuotasRequest.EntryData
+        for client_id, is_slower in (("other", False), ("test", True)):
+            quota = row(
+                entity=[row.EntityData(entity_type="client-id", entity_name=client_id)],
+                ops=[row.OpData(key="producer_byte_rate", value=1e9, remove=False)],
+            )
+            assert (await served.ask(AlterClientQuotasRequest(entries=[quota]))).entries[0].error_code == errors.NONE
+            assert (await bytecodes(served, 13) > plain + 250) is is_slower
+
+
+async def test_a_sasl_session_ends_for_a_producer_too(monkeypatch) -> None:
+    async with broker(**RULES, **{"connections.max.reauth.ms": "60000"}) as node:
+        client = Client(node, SaslLogin("PLAIN", "admin", "secret"))
+        await topic_for_alice(client)
+        produce = request(SimpleNamespace(node=node))
+        for offset in range(3):
+            assert (await client.ask(produce)).responses[0].partition_responses[0].base_offset == offset
+        monotonic_ms = node.clock.monotonic_ms
+        monkeypatch.setattr(node.clock, "monotonic_ms", lambda: monotonic_ms() + 61_000)
+        with pytest.raises(KafkaError):
+            await client.ask(produce)
+
+
+async def test_a_client_that_does_not_read_gets_its_responses_in_order(tmp_path) -> None:
+    """The socket is full long before the end, so that responses are sent in part, and wait in the transport."""
+    total = 12_000
+    async with plain_node(tmp_path / "data") as served:
+        await served.create("t", 12)
+        host, _, port = served.node.bootstrap_servers.rpartition(":")
+        own = socket.socket()
+        own.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        own.connect((host, int(port)))
+        reader, writer = await asyncio.open_connection(sock=own)
+        writer.transport.pause_reading()
+        frame, log = Peer(served).frame(request(served, size=1), 9), served.node.broker.replicas.get("t", 0).log
+        writer.write(frame)
+        async with asyncio.timeout(60):
+            while not log.log_end_offset:
+                await asyncio.sleep(0.01)
+            (connection,) = (each for _, each in served.node.broker.listeners.connections() if 0 in each.known_headers)
+            connection.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
+            writer.write(frame * (total - 1))
+            while log.log_end_offset < total // 2:
+                await asyncio.sleep(0.01)
+            assert connection.unsent_bytes or sys.platform != "linux"
+            writer.transport.resume_reading()
+            for offset in range(total):
+                data = await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
+                assert ProduceResponse.decode(data[5:], 9).responses[0].partition_responses[0].base_offset == offset
+        writer.close()
