@@ -91,6 +91,7 @@ class RequestContext:
         "listener_name",
         "long_poll",
         "lookups",
+        "may_be_native",
         "principal",
         "reached",
     )
@@ -132,3 +133,5 @@ class RequestContext:
         self.is_token = is_token
         self.is_forwarded = is_forwarded
         self.long_poll = long_poll
+        self.may_be_native = False
+        """Whether native code may encode the response: it is there, and no policy looks at the response."""

@@ -43,15 +43,8 @@ _IDLE = missing(-1, errors.NONE)
 _NOT_THERE = frozenset({errors.UNKNOWN_TOPIC_OR_PARTITION, errors.UNKNOWN_TOPIC_ID})
 
 
-def handle_directly(
-    broker: Broker, context: RequestContext, request: FetchRequest
-) -> FetchResponse | bytes | Reply[Any] | Work[FetchResponse]:
-    """No policy looks at the response, so native code may read and encode it."""
-    return handle(broker, context, request, native.IS_ON)
-
-
 def handle(
-    broker: Broker, context: RequestContext, request: FetchRequest, is_native: bool = False
+    broker: Broker, context: RequestContext, request: FetchRequest
 ) -> FetchResponse | bytes | Reply[Any] | Work[FetchResponse]:
     if request.replica_id >= 0 or request.replica_state.replica_id >= 0:
         return follower_fetch.serve(broker, context, request)
@@ -68,7 +61,7 @@ def handle(
     reading = _Reading(broker, context, request, fetch)
     if fetch.incremental and len(fetch.wants) > large_fetch.LARGE:
         return large_fetch.read_and_respond(reading)
-    if is_native and request.min_bytes == 1 and (encoded := reading.read_natively(reading.may_wait())) is not None:
+    if context.may_be_native and (encoded := reading.read_natively(reading.may_wait())) is not None:
         if encoded:
             return encoded
         reading.wait(reading.finish_natively)
@@ -291,7 +284,7 @@ class _Reading:
     def read_natively(self, may_wait: bool) -> bytes | None:
         """`read` and `response` of a small fetch, encoded. No bytes if it has to wait; None if it needs Python."""
         replicas, version = self._broker.replicas, self._context.api_version
-        if replicas.selects_by_rack or self._max_bytes <= 0:
+        if self._request.min_bytes != 1 or self._max_bytes <= 0 or replicas.selects_by_rack:
             return None
         partitions, level = replicas.led(by_id=version >= 13), self._request.isolation_level
         return native.c.fetch_small(self.fetch, partitions, version, level, self._max_bytes, may_wait, RealFile)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import copy
 from functools import partial
 from types import GeneratorType
 from typing import TYPE_CHECKING, Any, Final
@@ -109,7 +110,7 @@ class Dispatcher:
                 # writes batches of that size at once.
                 body = frame if route.is_pipelined else frame.tobytes()
                 request = route.request.decode_from(body, header.body_at, version)[0]
-                result = route.handle_directly(broker, header.context, request)
+                result = route.handle(broker, header.direct_context, request)
             if type(result) is GeneratorType:
                 try:
                     result = resumed(result, next(result))
@@ -209,7 +210,10 @@ class Dispatcher:
                 connection.long_poll.is_java = b"apache-kafka-java" in connection.greeting[1]
         count = self._broker.request_counts.of(key, version, client_id)
         header = connection.known_headers[key] = KnownHeader(route, context, count, bytes(frame[8:body_at]), body_at)
-        if key == apis.PRODUCE and native.IS_ON:
+        if key == apis.FETCH and native.IS_ON:
+            header.direct_context = copy(context)
+            header.direct_context.may_be_native = True
+        elif key == apis.PRODUCE and native.IS_ON:
             from klamm.server.network.produce_shortcut import ProduceShortcut
 
             connection.shortcut = ProduceShortcut(self._broker, self._policies, header, connection)

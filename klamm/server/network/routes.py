@@ -71,7 +71,6 @@ class Route:
         "api",
         "direct_bytes",
         "handle",
-        "handle_directly",
         "handle_small",
         "has_short_responses",
         "is_forwarded",
@@ -101,8 +100,6 @@ class Route:
         self._arrays = () if row.has_short_responses else _arrays(self.response)
         handler = importlib.import_module(f"klamm.server.handlers.{row.handler}")
         self.handle: Handler = handler.handle
-        self.handle_directly: Handler = getattr(handler, "handle_directly", self.handle)
-        """For requests that no policy concerns. Its response may be encoded."""
         self.read_small: ReadSmall | None = getattr(handler, "read_small", None)
         self.handle_small: HandleSmall = getattr(handler, "handle_small", self.handle)
 
@@ -120,13 +117,14 @@ class KnownHeader:
     """
 
     __slots__ = (
-        "allowed", "allowed_offset", "body_at", "context", "count", "data", "node_policies", "policies", "route",
-        "version",
+        "allowed", "allowed_offset", "body_at", "context", "count", "data", "direct_context", "node_policies",
+        "policies", "route", "version",
     )  # fmt: skip
 
     def __init__(self, route: Route, context: RequestContext, count: RequestCount, data: bytes, body_at: int) -> None:
         self.route = route
-        self.context = context
+        self.context = self.direct_context = context
+        """The second is for requests that need no `Call`."""
         self.count = count
         self.version = context.api_version
         self.data = data

@@ -41,7 +41,7 @@ class Served:
         self.response: Any = HeartbeatResponse(throttle_time_ms=9, error_code=0)
         self.connection: Any = FakeConnection()
         route = Route(ROWS[apis.HEARTBEAT], apis.HEARTBEAT, apis.BROKER)
-        route.handle = route.handle_directly = self._handle
+        route.handle = self._handle
         monkeypatch.setattr(dispatch, "find_route", lambda key, kind: route)
         broker: Any = SimpleNamespace(
             runtime=Runtime(FakeClock()),
@@ -128,7 +128,7 @@ class TestRequestsForTheController:
     def _serve(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.controller = FakeController()
         route = Route(ROWS[apis.CREATE_TOPICS], apis.CREATE_TOPICS, apis.BROKER)
-        route.handle = route.handle_directly = lambda *_: self.decide()
+        route.handle = lambda *_: self.decide()
         monkeypatch.setattr(dispatch, "find_route", lambda key, kind: route)
         broker: Any = SimpleNamespace(
             controller=self.controller,
@@ -198,7 +198,6 @@ class TestOrderOfProduce:
         self.clock, self.handled = FakeClock(), list[str]()
         route = Route(ROWS[apis.PRODUCE], apis.PRODUCE, apis.BROKER)
         route.read_small, route.handle_small, route.handle = self.read_small, self.handle_small, self.handle
-        route.handle_directly = self.handle
         monkeypatch.setattr(dispatch, "find_route", lambda key, kind: route)
         monkeypatch.setattr(dispatch.native, "IS_ON", False)
         broker: Any = SimpleNamespace(
