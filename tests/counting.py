@@ -5,7 +5,10 @@ import os
 import selectors
 import sys
 
-_LEFT_OUT = os.path.dirname(__file__), os.path.dirname(asyncio.__file__), selectors.__file__
+from klamm.system import real_time
+
+_LEFT_OUT = os.path.dirname(__file__), os.path.dirname(asyncio.__file__), selectors.__file__, real_time.__file__
+"""An earlier test may have made `real_time` read the clock in Python."""
 
 
 def bytecodes(call) -> int:
