@@ -65,16 +65,16 @@ _CLIENTS_WITH_GOALS = tuple(
 _LARGE = (Rebalance(), Rebalance1000(), Produce16k(), Produce1m(), Fetch())
 _ACLS = tuple(Sends(sender, has_acls=True) for sender in SENDERS if sender.is_also_with_acls)
 SETS: Mapping[str, tuple[Subject, ...]] = {
-    "table": (*_STARTS, *_SMALL, *_CLIENTS, *_LARGE, *_ACLS),
+    "table": (*_STARTS, *_SMALL, *_CLIENTS, *_LARGE, LoadedMemory(), *_ACLS),
     "goals": (*_STARTS, *_SMALL, *_CLIENTS_WITH_GOALS, *_LARGE),
     "clients": _CLIENTS,
     "acls": _ACLS,
     "growth": growth.SUBJECTS,
+    "apps": (EndToEnd(), ShareGroups(), Transactions()),
     "broker": (
-        Restart(), FetchSealed(), Rate(), BesideLarge(), EndToEnd(), JavaProduce(), JavaTuned(), JavaLz4(),
-        JavaConsume(), LibrdkafkaProduce(), LibrdkafkaConsume(), LoadedMemory(), Connections(), IdleConnections(),
-        Rates(), ShareGroups(), Transactions(), ReadCommitted(), Groups(), GroupMemory(), ProduceSizes(), FetchSizes(),
-        Metadata(),
+        Restart(), FetchSealed(), Rate(), BesideLarge(), JavaProduce(), JavaTuned(), JavaLz4(), JavaConsume(),
+        LibrdkafkaProduce(), LibrdkafkaConsume(), Connections(), IdleConnections(), Rates(), ReadCommitted(), Groups(),
+        GroupMemory(), ProduceSizes(), FetchSizes(), Metadata(),
     ),
     "log": (
         Append1(), Append100(), SyncedProduce(), SyncedProduce32(), Read1(), Read100(), Recovery(), ManyPartitions(),

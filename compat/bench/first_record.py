@@ -87,9 +87,8 @@ def consume(client: WireClient) -> None:
 def _join(client: WireClient) -> None:
     until_served(client, FindCoordinatorRequest(key=_NAME), 3)
     protocols = [JoinGroupRequest.JoinGroupRequestProtocol(name="range", metadata=_NO_SUBSCRIPTION)]
-    join = JoinGroupRequest(
-        group_id=_NAME, session_timeout_ms=_TIMEOUT_MS, member_id="", protocol_type="consumer", protocols=protocols
-    )
+    join = JoinGroupRequest(group_id=_NAME, session_timeout_ms=_TIMEOUT_MS, rebalance_timeout_ms=_TIMEOUT_MS,
+                            member_id="", protocol_type="consumer", protocols=protocols)  # fmt: skip
     join.member_id = until_served(client, join, 7, code=errors.MEMBER_ID_REQUIRED).member_id
     generation = until_served(client, join, 7).generation_id
     own = SyncGroupRequest.SyncGroupRequestAssignment(member_id=join.member_id, assignment=_NO_SUBSCRIPTION)

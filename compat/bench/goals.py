@@ -59,9 +59,10 @@ GOALS: Final = (
          "no_rules_cpu_us"),
     Goal("no ratio: CPU of the first `Cluster()` of a process, in ms", "cluster_first_cpu_ms", 150, None),
 )  # fmt: skip
+GROWTH_FACTOR_MAX: Final = 12
 GROWTH_GOALS: Final = tuple(
-    Goal(f"{label.partition(':')[0]}, {size:,} to {larger:,}", f"growth_{kind}_{larger}_ms", 12, None,
-         f"growth_{kind}_{size}_ms")
+    Goal(f"{label.partition(':')[0]}, {size:,} to {larger:,}", f"growth_{kind}_{larger}_ms", GROWTH_FACTOR_MAX,
+         None, f"growth_{kind}_{size}_ms")
     for kind, label in GROWTH.items()
     for size, larger in pairwise(GROWTH_SIZES)
 )  # fmt: skip
@@ -87,10 +88,10 @@ def table(title: str, goals: Iterable[Goal], columns: Mapping[str, tuple[Medians
     for goal, row in values.items():
         if any(value is not None for value in row.values()):
             bound = "" if goal.bound is None else f"{'≥' if MORE_IS_BETTER[goal.metric] else '≤'} {goal.bound:g}"
-            yield f"| {' | '.join([goal.label, bound, *(_cell(goal, row[name]) for name in names)])} |"
+            yield f"| {' | '.join([goal.label, bound, *(cell(goal, row[name]) for name in names)])} |"
 
 
-def _cell(goal: Goal, value: float | None) -> str:
+def cell(goal: Goal, value: float | None) -> str:
     if value is None:
         return ""
     text = f"{value:.{3 if value < 0.1 else 2 if value < 10 else 1 if value < 100 else 0}f}"

@@ -1,6 +1,6 @@
-"""Generates docs/benchmarks.md and its plot from docs/benchmarks.json, which has all rows of one run.
+"""Generates docs/benchmarks.md and its plot from docs/benchmarks.json, which has the rows of several runs: its parts.
 
-python -m compat.bench.page --measure     # run all benchmarks first; needs a quiet machine
+python -m compat.bench.page --measure table busy     # renew these parts first; needs a quiet machine
 """
 
 from __future__ import annotations
@@ -8,151 +8,313 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from compat.bench import plot, report, steps_page
+from compat.bench import goals, plot, report, steps_page
+from compat.bench.metrics import GROWTH, GROWTH_SIZES, SENDERS
 from compat.harness.kafka_jars import ROOT
 from klamm.kproto.release import KAFKA_VERSION
 
+Data = Mapping[str, Any]
+"""benchmarks.json: `parts`, the circumstances of each run by its name, and `rows`, each with its `part`."""
+
 DOCS: Final = ROOT / "docs"
-ROUNDS: Final = 3
-_PROTECTED: Final = "--only tiny,produce-16k,fetch,rate"
+_TWO: Final = "--sides klamm,kafka --rounds 3"
 PARTS: Final = {
-    "broker": "",
-    "log": "--log",
-    "services": "--only services,watched",
-    "tls": f"--protection tls {_PROTECTED}",
-    "acls": f"--protection acls {_PROTECTED}",
-    "cluster": "--cluster",
+    "table": "",
+    "busy": "--only goals --busy",
+    "growth": "--only growth --sides klamm",
+    "apps": f"--only apps {_TWO}",
+    "tls": f"--only tiny,produce-16k,fetch --protection tls {_TWO}",
+    "services": "--only http --rounds 3",
+    "broker": f"--only broker {_TWO}",
+    "log": f"--only log {_TWO}",
+    "cluster": "--cluster --rounds 3",
 }
-"""The parts of a run, with their options for `python -m compat.bench`."""
-SUMMARY: Final = {
-    ("broker", "start_fresh_s"): "start until the first response",
-    ("broker", "rest_resident_mb"): "resident memory at rest",
-    ("broker", "loaded_resident_mb"): "resident memory after the load",
-    ("broker", "e2e_p50_us"): "from producer to consumer, median at 500 records/s",
-    ("broker", "tiny_per_s"): "requests with one record, 32 connections",
-    ("broker", "many_connections_per_s"): "requests with one record, 1,000 connections",
-    ("broker", "produce_16k_mb_s"): "produce, batches of 16 KB",
-    ("broker", "produce_1m_mb_s"): "produce, batches of 1 MB",
-    ("tls", "produce_16k_mb_s"): "produce over TLS, batches of 16 KB",
-    ("broker", "fetch_mb_s"): "fetch, one connection",
-    ("broker", "txn_10_per_s"): "transactions with 10 partitions",
-    ("broker", "rebalance_p50_ms"): "rebalance of 100 members",
-    ("broker", "share_10_per_s"): "share group with 10 members",
+"""With their options for `python -m compat.bench`."""
+_FIGURES: Final = {
+    "start_fresh_s": "start until the first response",
+    "start_acknowledged_s": "start until the first acknowledged record",
+    "start_group_s": "start until the first record of a new group",
+    "rest_resident_mb": "resident memory at rest",
+    "group_resident_mb": "resident memory after the first record of a group",
+    "loaded_resident_mb": "resident memory after the load",
+    "tiny_per_s": "requests with one record, 32 connections",
+    "tiny_cpu_us": "broker CPU for each",
+    "tiny_pipelined_per_s": "requests with one record, 16 connections with 5 under way",
+    "tiny_pipelined_cpu_us": "broker CPU for each",
+    "many_connections_per_s": "requests with one record, 1,000 connections",
+    "produce_16k_mb_s": "produce, batches of 16 KB",
+    "produce_1m_mb_s": "produce, batches of 1 MB",
+    "fetch_mb_s": "fetch, one connection",
+    "rebalance_p50_ms": "rebalance of 100 members",
+    "rebalance_1000_p50_ms": "rebalance of 1,000 members",
+    "cluster_first_ms": "the first `Cluster()` of a test process, with its imports",
+    "cluster_ready_ms": "each further `Cluster()`",
+}
+"""Metric of the part "table" -> its label on the page."""
+_OTHERS: Final = {
+    ("apps", "e2e_p50_us"): "from producer to consumer, median at 500 records/s",
+    ("apps", "txn_10_per_s"): "transactions with 10 partitions",
+    ("apps", "share_10_per_s"): "share group with 10 members",
+    ("tls", "tiny_per_s"): "over TLS: requests with one record, 32 connections",
+    ("tls", "produce_16k_mb_s"): "over TLS: produce, batches of 16 KB",
     ("log", "partitions_5000_start_s"): "start with 5,000 partitions",
+    ("log", "recovery_2000_s"): "start after SIGKILL with 2 GB to check",
     ("cluster", "replicated_librdkafka_mb_s"): "three nodes: produce with acks=all",
     ("cluster", "leader_killed_ms"): "three nodes: no writes after SIGKILL of a leader",
 }
-"""(Part, metric) -> its label on the page."""
+_HEADINGS: Final = {
+    "klamm": "klamm", "kafka": "Kafka", "pure": "klamm, pure", "klamm-memory": "klamm in memory", "kfake": "kfake",
+    "floor": "floor", "asyncio": "asyncio alone",
+}  # fmt: skip
+_DECISION: Final = "decisions/0007-how-far-one-node-goes.md"
 _NOISE: Final = 1.25
 """Runs on one machine differ by this factor."""
 
+_GOALS: Final = """\
+Each figure is klamm's divided by that of Apache Kafka {kafka} in the same run, unless the row names something else.
+"Native" is klamm as it is installed, with its C code; "pure" is `KLAMM_PURE_PYTHON=1`. "Busy" is beside two processes
+that compute all the time. A figure in **bold** misses its goal. [The method](#method) has the machine and the commit.
+"""
+_CLIENTS: Final = """\
+## What clients send
+
+Each client has its default settings, but for those in its name. It sends a JSON record of 300 bytes and waits for the
+acknowledgement; with 12 partitions, one record to each. The figures are the broker's CPU time for one such step.
+"""
 _METHOD: Final = """\
 ## Method
 
-Both servers run side by side and share the cores with the load generator, `compat/bench/loadgen`. They take turns in
-each metric, A B and then B A, so that a slow moment of the machine meets both. Kafka's JVM is warmed up first. A figure
-is the median of {rounds} rounds. On two cores, differences below 25 % mean nothing.
+All servers of a run share the cores with each other and with the load. They take turns in each row, A B C and then
+C B A, so that a slow moment of the machine meets all of them. A figure is the median of its rounds, and
+[benchmarks.json](benchmarks.json) has all {rows} rows, each with its best and worst round. On two cores, differences
+below 25 % mean nothing.
 
 | | |
 | --- | --- |
 | settings | No fsync, one replica, no TLS and no ACLs, unless the row says otherwise. Kafka has its default heap. |
+| CPU time | Of all threads of the server, as the scheduler counts it in ns. Kafka's JVM is warmed up first, and the \
+time of its compiler threads is left out. |
+| loads without a client's name | `compat/bench/loadgen` sends the same batch again and again, with acks=all and \
+without a producer id. A small request has one record of 100 bytes. |
+| the floor | `compat/bench/floor.c` reads each request, appends its batch to a file and responds. It checks nothing. |
+| kfake | The fake cluster of franz-go keeps its data in memory, so its goals are for `klamm start --memory`. |
+| ACLs | Kafka's standard authorizer with one ACL for the topics of the load, and 1,000 for others. |
 | transactions | Ten producers send one record of 100 bytes to each partition. Both servers have \
 `add.partitions.to.txn.retry.backoff.ms=1`: with the default of 20 ms, Kafka's figure mostly measures that pause. |
-| groups | Members send their next request at once, so the time is the coordinator's. In consumer, share and streams \
-groups both servers are set to wait 1 s between two assignments, which is most of the time for joins. |
-| starts | Kafka's times include the start of a JVM. The data is in the page cache. |
+| groups | Members send their next request at once, so the time is the coordinator's. A rebalance is that of a classic \
+group. In consumer, share and streams groups both servers are set to wait 1 s between two assignments. |
+| starts | Kafka's times include the start of a JVM, but not `kafka-storage format`. The files are in the page cache. \
+The first records are sent with the requests of an idempotent producer and a classic consumer, repeated after 5 ms. |
 | three nodes | Combined nodes with three replicas, `min.insync.replicas=2`, sessions of 2 s and a fetch timeout of \
 1 s in the quorum. The rows for 100 to 10,000 partitions are one round, with one server at a time. |
 
-A node serves its requests on one core. That is why klamm loses where Kafka spreads many small requests over several
-threads.
-
-The commands need Java 17, Maven and Go:
+Each part of the figures is from one run:
+"""
+_COMMANDS: Final = """
+The commands need Linux, Java 17, Maven, Go and a C compiler:
 
 ```
-make bench                                              # a short look; writes .cache/bench.json and a plot
-python -m compat.bench --only rebalance,produce-sizes   # some metrics; --help lists them
-python -m compat.bench.page --measure                   # all of them, and this page
+make bench                                                # a short look; writes .cache/bench.json and a plot
+python -m compat.bench --only java --sides klamm,pure     # some rows and sides; --help lists them
+python -m compat.bench --only tiny --before ../klamm-old  # beside another checkout
+python -m compat.bench.page --measure table busy          # renew these parts, and this page
 ```
 """
 
 
-def measure() -> dict[str, Any]:
-    """Run all parts. Raises RuntimeError if a metric fails."""
-    from compat.bench.__main__ import bench, parse
-
-    run: dict[str, Any] = {"kafka": KAFKA_VERSION, "rounds": ROUNDS, "rows": []}
-    for part, options in PARTS.items():
-        result = bench(parse(["--rounds", str(ROUNDS), *options.split()]))
-        if result["failed"]:
-            raise RuntimeError(f"failed in part {part}: {result['failed']}")
-        run |= {"date": result["began"].split()[0], "machine": result["machine"]}
-        run["rows"] += [{"part": part, **row} for row in result["rows"]]
-    return run
-
-
-def data_file(run: Mapping[str, Any]) -> str:
-    """JSON with a line for each row."""
-    head = json.dumps({key: value for key, value in run.items() if key != "rows"})
-    rows = json.loads(json.dumps(run["rows"]), parse_float=lambda text: float(f"{float(text):.4g}"))
-    return head[:-1] + ', "rows": [\n' + ",\n".join(map(json.dumps, rows)) + "\n]}\n"
-
-
-def summary(run: Mapping[str, Any]) -> list[dict[str, Any]]:
-    rows = {(row["part"], row["metric"]): row for row in run["rows"]}
-    return [rows[key] | {"label": label} for key, label in SUMMARY.items()]
+def renewed(data: Data, part: str, result: Mapping[str, Any], *, is_whole: bool = True) -> Data:
+    """`data` with the result of a run as `part`. If it is not whole, the part keeps its other rows."""
+    run = {key: result[key] for key in ("date", "commit", "machine", "load_before", "rounds", "seconds")}
+    rows = [
+        {"part": part} | {key: cell for key, cell in row.items() if not key.startswith("before")}
+        for row in result["rows"]
+    ]
+    sent, metrics = result.get("sent", {}), {row["metric"] for row in rows}
+    if not is_whole:
+        run = data["parts"][part]
+        sent = run.get("sent", {}) | sent
+    kept = [row for row in data["rows"] if row["part"] != part or not (is_whole or row["metric"] in metrics)]
+    parts = {**data["parts"], part: run | ({"sent": sent} if sent else {})}
+    return {
+        "kafka": KAFKA_VERSION,
+        "parts": {name: parts[name] for name in PARTS if name in parts},
+        "rows": sorted(kept + rows, key=lambda row: list(PARTS).index(row["part"])),
+    }
 
 
-def _line(row: Mapping[str, Any]) -> str:
+def data_file(data: Data) -> str:
+    """JSON with a line for each part and row."""
+    parts = ",\n".join(f"{json.dumps(name)}: {json.dumps(run)}" for name, run in data["parts"].items())
+    rounded = json.loads(json.dumps(data["rows"]), parse_float=lambda text: float(f"{float(text):.4g}"))
+    rows = ",\n".join(map(json.dumps, rounded))
+    return f'{{"kafka": "{data["kafka"]}", "parts": {{\n{parts}\n}}, "rows": [\n{rows}\n]}}\n'
+
+
+def _rows(data: Data, part: str) -> dict[str, dict[str, Any]]:
+    return {row["metric"]: row for row in data["rows"] if row["part"] == part}
+
+
+def _cell(row: Mapping[str, Any], side: str) -> str:
+    if side not in row:
+        return ""
+    unit = {"1/s": "/s", "us": " µs", "us/req": " µs"}.get(row["unit"], f" {row['unit']}")
+    return report.short(row[side]["median"]) + unit
+
+
+def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
+    """Without the columns that are empty."""
+    rows = list(rows)
+    shown = [column for column in range(len(headings)) if any(row[column] for row in rows)]
+    for cells in (headings, ["---"] * len(headings), *rows):
+        yield f"| {' | '.join(cells[column] for column in shown)} |"
+    yield ""
+
+
+def _goals(data: Data) -> Iterator[str]:
+    quiet, busy = (goals.medians(_rows(data, part).values()) for part in ("table", "busy"))
+    columns = {
+        "native": (quiet, "klamm"), "pure": (quiet, "pure"),
+        "native, busy": (busy, "klamm"), "pure, busy": (busy, "pure"),
+    }  # fmt: skip
+    yield _GOALS.format(kafka=data["kafka"])
+    yield from goals.table("klamm to Kafka", goals.GOALS, columns)
+    yield "\nThe figures behind these ratios, on the quiet machine:\n"
+    rows = _rows(data, "table")
+    cells = [[label, *(_cell(rows[key], side) for side in _HEADINGS)] for key, label in _FIGURES.items() if key in rows]
+    yield from _table(["", *_HEADINGS.values()], cells)
+
+
+def _clients(data: Data) -> Iterator[str]:
+    rows, sent = _rows(data, "table"), data["parts"]["table"].get("sent", {})
+    sides = "klamm", "kafka", "pure", "kfake"
+    cells = [
+        [label, form, *(_cell(rows[key], side) for side in sides)]
+        for sender in SENDERS
+        for key, label, form in (
+            (f"{sender.key}_cpu_us", sender.label, report.form(sent[sender.key]) if sender.key in sent else ""),
+            (f"{sender.key}_acls_cpu_us", "the same, with ACLs", ""),
+        )
+        if key in rows
+    ]
+    if cells:
+        yield _CLIENTS
+        yield from _table(["client", "its Produce requests", *(_HEADINGS[side] for side in sides)], cells)
+
+
+def _growth(data: Data) -> Iterator[str]:
+    if not (rows := _rows(data, "growth")):
+        return
+    yield "## Ten times as many\n"
+    yield (
+        "klamm's CPU time for the same work with each connection, partition or member. The goal is at most "
+        f"{goals.GROWTH_FACTOR_MAX} times\nthat of the size before. [Decision 7]({_DECISION}) has the sizes from which "
+        "to use Kafka.\n"
+    )
+    medians = goals.medians(rows.values())
+    factors = {
+        goal.metric: f" ({goals.cell(goal, factor)} times)"
+        for goal in goals.GROWTH_GOALS
+        if (factor := goal.value(medians, "klamm"))
+    }
+    keys = {label: [f"growth_{kind}_{size}_ms" for size in GROWTH_SIZES] for kind, label in GROWTH.items()}
+    cells = [
+        [label, *(_cell(rows.get(key, {}), "klamm") + factors.get(key, "") for key in row)]
+        for label, row in keys.items()
+    ]
+    yield from _table(["", *(f"{size:,}" for size in GROWTH_SIZES)], cells)
+
+
+def _other_rows(data: Data) -> list[dict[str, Any]]:
+    rows = {(row["part"], row["metric"]): row for row in data["rows"] if row["ratio"]}
+    return [rows[key] | {"label": label} for key, label in _OTHERS.items() if key in rows]
+
+
+def _verdict(row: Mapping[str, Any]) -> str:
     advantage = plot.advantage(row)
     assert advantage is not None
     factor = max(advantage[0], 1 / advantage[0])
-    verdict = f"{factor:.2g} times better" if advantage[0] > 1 else f"**{factor:.2g} times worse**"
-    ours, theirs = (f"{report.short(row[side]['median'])} {row['unit']}" for side in ("klamm", "kafka"))
-    cells = row["label"], ours, theirs, "about equal" if factor < _NOISE else verdict
-    return f"| {' | '.join(cells)} |".replace(" 1/s", "/s").replace(" us ", " µs ")
+    if factor < _NOISE:
+        return "about equal"
+    return f"{factor:.2g} times better" if advantage[0] > 1 else f"**{factor:.2g} times worse**"
 
 
-def _lines(run: Mapping[str, Any]) -> Iterator[str]:
-    machine = run["machine"]
+def _others(data: Data) -> Iterator[str]:
+    yield "## Other loads\n"
+    cells = [
+        [row["label"], _cell(row, "klamm"), _cell(row, "kafka"), _verdict(row), row["part"]]
+        for row in _other_rows(data)
+    ]
+    yield from _table(["", "klamm", "Kafka", "klamm is", "part"], cells)
+    yield "![The same figures as bars](benchmarks.svg)\n"
+    medians = {key: row["klamm"]["median"] for key, row in _rows(data, "services").items()}
+    if "services_http_start_s" in medians:
+        yield (
+            f"All HTTP services together add "
+            f"{1000 * (medians['services_http_start_s'] - medians['services_none_start_s']):.0f} ms to the start and "
+            f"{medians['services_http_anonymous_mb'] - medians['services_none_anonymous_mb']:.0f} MB of memory.\n"
+        )
+
+
+def _parts(data: Data) -> Iterator[list[str]]:
+    for name, run in data["parts"].items():
+        machine = "{system}, {cores} cores, Python {python}".format(**run["machine"])
+        yield [name, run["date"], run["commit"], machine, str(run["rounds"])]
+
+
+def _lines(data: Data) -> Iterator[str]:
     yield "# Benchmarks\n"
     yield "Generated by `python -m compat.bench.page`; do not edit.\n"
-    yield (
-        f"klamm beside Apache Kafka {run['kafka']}, from one run on {run['date']}: Linux, {machine['cores']} cores, "
-        f"Python {machine['python']}.\n[benchmarks.json](benchmarks.json) has all {len(run['rows'])} rows of the run, "
-        "each with its best and worst round.\n"
-    )
-    yield "| | klamm | Kafka | klamm is |\n| --- | --- | --- | --- |"
-    yield from map(_line, summary(run))
-    yield "\n![The same figures as bars](benchmarks.svg)\n"
-    medians = {row["metric"]: row["klamm"]["median"] for row in run["rows"] if row["part"] in ("broker", "services")}
-    yield (
-        f"In a test, the first `Cluster()` of a process is ready after {medians['cluster_first_ms']:.0f} ms, imports "
-        f"included, and each further one after {medians['cluster_ready_ms']:.0f} ms.\nAll HTTP services together add "
-        f"{1000 * (medians['services_http_start_s'] - medians['services_none_start_s']):.0f} ms to the start and "
-        f"{medians['services_http_anonymous_mb'] - medians['services_none_anonymous_mb']:.0f} MB of memory.\n"
-    )
-    yield _METHOD.format(rounds=run["rounds"])
+    for section in (_goals, _clients, _growth, _others):
+        yield from section(data)
+    yield _METHOD.format(rows=len(data["rows"]))
+    yield from list(_table(["part", "date", "commit", "machine", "rounds"], _parts(data)))[:-1]
+    yield _COMMANDS
     yield from steps_page.lines(json.loads((DOCS / "benchmarks-steps.json").read_text(encoding="utf-8")))
 
 
-def files(run: Mapping[str, Any]) -> dict[str, str]:
+def files(data: Data) -> dict[str, str]:
     """Name in docs/ -> content."""
-    return {"benchmarks.md": "\n".join(_lines(run)), "benchmarks.svg": plot.svg(summary(run))}
+    return {"benchmarks.md": "\n".join(_lines(data)), "benchmarks.svg": plot.svg(_other_rows(data))}
+
+
+def _stored() -> Data:
+    data: Data = json.loads((DOCS / "benchmarks.json").read_text(encoding="utf-8"))
+    return data
+
+
+def _measure(part: str, further: list[str], is_whole: bool) -> bool:
+    """Run a part and store its figures, also if some rows fail. Returns whether none has."""
+    from compat.bench.__main__ import bench, commit, lines, parse
+
+    if not is_whole and (stored := _stored()["parts"].get(part, {}).get("commit")) != commit(ROOT):
+        sys.exit(f"--only needs the commit of the part {part}, {stored}; without it, the whole part is measured")
+    result = bench(parse([*PARTS[part].split(), *further]))
+    print("\n".join(lines(result)), flush=True)
+    text = data_file(renewed(_stored(), part, result, is_whole=is_whole))
+    (DOCS / "benchmarks.json").write_text(text, encoding="utf-8")
+    return not result["failed"]
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m compat.bench.page", description=__doc__.partition("\n")[0])
-    parser.add_argument("--measure", action="store_true", help="run all benchmarks first")
-    data = DOCS / "benchmarks.json"
-    if parser.parse_args().measure:
-        data.write_text(data_file(measure()), encoding="utf-8")
-    for name, text in files(json.loads(data.read_text(encoding="utf-8"))).items():
+    parser.add_argument("--measure", nargs="*", choices=PARTS, help="renew these parts first; without a name, all")
+    parser.add_argument("--only", metavar="NAMES", help="with one part: only these of its subjects, on its commit")
+    parser.add_argument("--rounds", metavar="N", help="with --measure: in place of the rounds of the parts")
+    parser.add_argument("--before", metavar="DIR", help="with --measure: another checkout, whose figures are printed")
+    options = parser.parse_args()
+    parts = list(PARTS) if options.measure == [] else options.measure or []
+    further = [f"--{name}={value}" for name in ("only", "rounds", "before") if (value := getattr(options, name))]
+    if further and not parts:
+        parser.error(f"{further[0].partition('=')[0]} requires --measure")
+    if options.only and (len(parts) > 1 or options.rounds):
+        parser.error("--only requires a single part, with its own rounds")
+    succeeded = [_measure(part, further, not options.only) for part in parts]
+    for name, text in files(_stored()).items():
         (DOCS / name).write_text(text, encoding="utf-8")
-    return 0
+    return 0 if all(succeeded) else 1
 
 
 if __name__ == "__main__":

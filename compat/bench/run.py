@@ -21,9 +21,11 @@ _BUSY = "import os\nparent = os.getppid()\nwhile os.getppid() == parent: sum(ran
 _WARM_SHARE = 0.03
 """A JVM is warm when its compilers take less of a core."""
 _WARM_LOADS: tuple[tuple[object, ...], ...] = (
-    ("produce", "-partitions", 6, "-conns", 32), ("produce", "-partitions", 6, "-conns", 16, "-in-flight", 5),
-    ("e2e", "-rate", 4000), ("produce", "-partitions", 6, "-conns", 32),
-)  # fmt: skip
+    ("produce", "-conns", 32),
+    ("produce", "-conns", 16, "-in-flight", 5),
+    ("fetch", "-conns", 12, "-partition-max-bytes", 200),
+    ("produce", "-conns", 32),
+)
 """They take Kafka through its request path far more often than a real client would in that time."""
 
 
@@ -63,17 +65,17 @@ class Servers:
             target.start()
             if kind == protection.ACLS:
                 protection.add_acls(side)
+            self.started[name, kind] = side
             if name == "kafka":
                 self._warm(side)
-            self.started[name, kind] = side
         return side
 
     def _warm(self, side: Side) -> None:
         note("warming Kafka")
+        topic = side.create(6)
         for mode, *options in _WARM_LOADS:
-            topic = side.create(6)
-            side.load(str(mode), "-topic", topic, *options, seconds=self._warm_s)
-            side.delete(topic)
+            side.load(str(mode), "-topic", topic, "-partitions", 6, *options, seconds=self._warm_s)
+        side.delete(topic)
 
 
 class Run:
