@@ -11,6 +11,7 @@ import json
 import os
 import platform
 import signal
+import statistics
 import subprocess
 import sys
 import time
@@ -46,7 +47,7 @@ from compat.bench.produce import (
     TinyProduce,
 )
 from compat.bench.rebalance import Rebalance, Rebalance1000
-from compat.bench.run import Run, Servers, note
+from compat.bench.run import COLD_SHARE, Run, Servers, note
 from compat.bench.services import ServicesStart, WatchedProduce
 from compat.bench.share_groups import ShareGroups
 from compat.bench.side import loadgen
@@ -65,7 +66,7 @@ _CLIENTS_WITH_GOALS = tuple(
 _LARGE = (Rebalance(), Rebalance1000(), Produce16k(), Produce1m(), Fetch())
 _ACLS = tuple(Sends(sender, has_acls=True) for sender in SENDERS if sender.is_also_with_acls)
 SETS: Mapping[str, tuple[Subject, ...]] = {
-    "table": (*_STARTS, *_SMALL, *_CLIENTS, *_LARGE, LoadedMemory(), *_ACLS),
+    "table": (*_STARTS, *_SMALL, *_CLIENTS, *_LARGE, LoadedMemory()),
     "goals": (*_STARTS, *_SMALL, *_CLIENTS_WITH_GOALS, *_LARGE),
     "clients": _CLIENTS,
     "acls": _ACLS,
@@ -83,8 +84,8 @@ SETS: Mapping[str, tuple[Subject, ...]] = {
 }  # fmt: skip
 """Names for several subjects."""
 SUBJECTS: Mapping[str, Subject] = {subject.name: subject for some in SETS.values() for subject in some}
-_WARM_S, _WARM_SUBJECT_S = 6.0, 8.0
-"""Kafka gets each of the general loads for this long, and then each subject for at most that long."""
+_WARM_S, _WARM_SUBJECT_S = 90.0, 6.0
+"""Kafka is warmed up for at most this long, and then with each subject for at most that long."""
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -135,7 +136,7 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
     options.subjects = [one for one in SUBJECTS.values() if one.name in wanted and set(one.sides) & set(options.sides)]
     if not options.subjects:
         parser.error(f"{options.only or 'table'} measures none of the sides {', '.join(options.sides)}")
-    if all(subject in SETS["table"] for subject in options.subjects):
+    if all(subject in (*SETS["table"], *_ACLS) for subject in options.subjects):
         options.length = TURN
     return options
 
@@ -168,7 +169,8 @@ def _one_node(options: argparse.Namespace, run: Run) -> dict[str, Any]:
             if isinstance(side.target, brokers.Klamm):
                 with run.attempt(f"native modules of {name}"):
                     native[name] = side.target.native_modules()
-    return {"sent": sent, "native_modules": native}
+    shares = {name: round(statistics.median(values), 2) for name, values in run.compiler_shares.items()}
+    return {"sent": sent, "native_modules": native, "compiler_shares": shares}
 
 
 def bench(options: argparse.Namespace) -> dict[str, Any]:
@@ -206,6 +208,9 @@ def lines(result: Mapping[str, Any]) -> Iterator[str]:
     for title, some in (("klamm to Kafka", goals.GOALS), ("CPU for ten times as many", goals.GROWTH_GOALS)):
         if table := "\n".join(goals.table(title, some, columns)):
             yield "\n" + table
+    shares = result.get("compiler_shares", {})
+    if cold := [f"{name} {share:.0%}" for name, share in shares.items() if share > COLD_SHARE]:
+        yield f"\nKafka was not warm, so these ratios favour klamm (its compilers to its other CPU): {', '.join(cold)}"
     for what, error in result["failed"].items():
         yield f"failed: {what}: {error.splitlines()[0]}"
 

@@ -91,7 +91,7 @@ class Sends(Subject):
 
     def measure(self, side: Side, length: Length) -> Figures:
         before = side.cpu_s()
-        steps = side.state[self.name][1].steps(length.seconds * 2 / 3)
+        steps = side.state[self.name][1].steps(length.seconds / 2)
         return {f"{self._key}_cpu_us": (side.cpu_s() - before) / steps * 1e6}
 
     def clean(self, side: Side) -> None:

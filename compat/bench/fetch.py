@@ -5,7 +5,7 @@ from __future__ import annotations
 from compat.bench.side import Side
 from compat.bench.subject import Figures, Length, Subject
 
-_BATCHES = ("-conns", 2, "-in-flight", 5, "-batch-bytes", 16384)
+_BATCHES = ("-conns", 2, "-in-flight", 5, "-batch-bytes", 16384, "-record-bytes", 1000)
 
 
 class Fetch(Subject):

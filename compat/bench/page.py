@@ -24,6 +24,7 @@ _TWO: Final = "--sides klamm,kafka --rounds 3"
 PARTS: Final = {
     "table": "",
     "busy": "--only goals --busy",
+    "acls": "--only acls",
     "growth": "--only growth --sides klamm",
     "apps": f"--only apps {_TWO}",
     "tls": f"--only tiny,produce-16k,fetch --protection tls {_TWO}",
@@ -95,8 +96,8 @@ below 25 % mean nothing.
 | | |
 | --- | --- |
 | settings | No fsync, one replica, no TLS and no ACLs, unless the row says otherwise. Kafka has its default heap. |
-| CPU time | Of all threads of the server, as the scheduler counts it in ns. Kafka's JVM is warmed up first, and the \
-time of its compiler threads is left out. |
+| CPU time | Of all threads of the server, as the scheduler counts it in ns. Kafka's JVM is warmed up first, until \
+its compiler threads rest or for 90 s, and their time is left out. |
 | loads without a client's name | `compat/bench/loadgen` sends the same batch again and again, with acks=all and \
 without a producer id. A small request has one record of 100 bytes. |
 | the floor | `compat/bench/floor.c` reads each request, appends its batch to a file and responds. It checks nothing. |
@@ -132,12 +133,14 @@ def renewed(data: Data, part: str, result: Mapping[str, Any], *, is_whole: bool 
         {"part": part} | {key: cell for key, cell in row.items() if not key.startswith("before")}
         for row in result["rows"]
     ]
-    sent, metrics = result.get("sent", {}), {row["metric"] for row in rows}
+    metrics = {row["metric"] for row in rows}
     if not is_whole:
-        run = data["parts"][part]
-        sent = run.get("sent", {}) | sent
+        run = dict(data["parts"][part])
+    for key in ("sent", "compiler_shares"):
+        if result.get(key):
+            run[key] = run.get(key, {}) | result[key]
     kept = [row for row in data["rows"] if row["part"] != part or not (is_whole or row["metric"] in metrics)]
-    parts = {**data["parts"], part: run | ({"sent": sent} if sent else {})}
+    parts = {**data["parts"], part: run}
     return {
         "kafka": KAFKA_VERSION,
         "parts": {name: parts[name] for name in PARTS if name in parts},
@@ -188,7 +191,7 @@ def _goals(data: Data) -> Iterator[str]:
 
 
 def _clients(data: Data) -> Iterator[str]:
-    rows, sent = _rows(data, "table"), data["parts"]["table"].get("sent", {})
+    rows, sent = _rows(data, "table") | _rows(data, "acls"), data["parts"]["table"].get("sent", {})
     sides = "klamm", "kafka", "pure", "kfake"
     cells = [
         [label, form, *(_cell(rows[key], side) for side in sides)]

@@ -18,15 +18,16 @@ from compat.bench.side import Side
 from compat.bench.subject import Length, Subject
 
 _BUSY = "import os\nparent = os.getppid()\nwhile os.getppid() == parent: sum(range(1_000_000))"
-_WARM_SHARE = 0.03
-"""A JVM is warm when its compilers take less of a core."""
+_WARM_SHARE = 0.05
+"""A JVM is warm when its compilers need less than this, compared with the CPU time of its other threads."""
+COLD_SHARE = 0.15
+"""Above this in the rounds that count, a run warns."""
 _WARM_LOADS: tuple[tuple[object, ...], ...] = (
-    ("produce", "-conns", 32),
-    ("produce", "-conns", 16, "-in-flight", 5),
-    ("fetch", "-conns", 12, "-partition-max-bytes", 200),
-    ("produce", "-conns", 32),
+    ("produce", "-conns", 4),
+    ("produce", "-conns", 2, "-in-flight", 5),
+    ("fetch", "-conns", 3, "-partition-max-bytes", 200),
 )
-"""They take Kafka through its request path far more often than a real client would in that time."""
+"""Far more requests than a real client sends in that time, on so few connections that the compilers get a core."""
 
 
 def note(what: str) -> None:
@@ -45,10 +46,25 @@ def busy_processes(count: int) -> Iterator[None]:
             process.wait()
 
 
+def compiler_share(side: Side, load: Callable[[], object]) -> float:
+    """The CPU time of a JVM's compilers during a load, divided by that of its other threads."""
+    compiling, serving = side.compiler_cpu_s(), side.cpu_s()
+    load()
+    return (side.compiler_cpu_s() - compiling) / max(side.cpu_s() - serving, 0.01)
+
+
+def warm(side: Side, load: Callable[[], object], limit_s: float) -> None:
+    """Repeat a load until the JVM has been warm twice in a row, or the time is up."""
+    deadline, times = time.monotonic() + limit_s, 0
+    while times < 2 and time.monotonic() < deadline:
+        times = times + 1 if compiler_share(side, load) < _WARM_SHARE else 0
+
+
 class Servers:
     """The sides of a run. A server is started when a subject first needs it, and ends with `running`."""
 
     def __init__(self, makers: Mapping[str, Make], loadgen: Path, running: ExitStack, warm_s: float) -> None:
+        """`warm_s` limits the time for which a new Kafka is warmed up."""
         self._makers, self._loadgen, self._running, self._warm_s = makers, loadgen, running, warm_s
         self.started: dict[tuple[str, str | None], Side] = {}
         """By name and protection."""
@@ -73,8 +89,12 @@ class Servers:
     def _warm(self, side: Side) -> None:
         note("warming Kafka")
         topic = side.create(6)
-        for mode, *options in _WARM_LOADS:
-            side.load(str(mode), "-topic", topic, "-partitions", 6, *options, seconds=self._warm_s)
+
+        def load() -> None:
+            for mode, *options in _WARM_LOADS:
+                side.load(str(mode), "-topic", topic, "-partitions", 6, *options, seconds=0.7)
+
+        warm(side, load, self._warm_s)
         side.delete(topic)
 
 
@@ -87,6 +107,8 @@ class Run:
         self.samples: dict[str, dict[str, list[float]]] = {}
         """Metric -> side -> one value a round."""
         self.failed: dict[str, str] = {}
+        self.compiler_shares: dict[str, list[float]] = {}
+        """Subject -> `compiler_share` of each of Kafka's rounds."""
 
     @contextmanager
     def attempt(self, what: str) -> Iterator[None]:
@@ -107,12 +129,20 @@ class Run:
                     with self.attempt(f"{subject.name} {side.name}"):
                         action(side)
 
+        def turn(side: Side) -> None:
+            def load() -> None:
+                rounds[side].append(subject.measure(side, self._length))
+
+            if self._warm_s and _is_jvm(subject, side):
+                self.compiler_shares.setdefault(subject.name, []).append(compiler_share(side, load))
+            else:
+                load()
+
         each(partial(subject.prepare, length=self._length))
         each(partial(self._warm, subject))
         with busy_processes(self._busy):
             for number in range(min(self._rounds, subject.rounds_max or self._rounds)):
-                order = sides[::-1] if number % 2 else sides
-                each(lambda side: rounds[side].append(subject.measure(side, self._length)), order)
+                each(turn, sides[::-1] if number % 2 else sides)
         for side in sides:
             for figures in rounds[side] if f"{subject.name} {side.name}" not in self.failed else ():
                 for key, value in figures.items():
@@ -123,9 +153,10 @@ class Run:
     def _warm(self, subject: Subject, side: Side) -> None:
         if subject.warms_itself:
             subject.measure(side, self._length)
-        deadline, quiet_rounds = time.monotonic() + self._warm_s, 0
-        while side.name == "kafka" and not subject.has_own_brokers and quiet_rounds < 2 and time.monotonic() < deadline:
-            began, before = time.monotonic(), side.compiler_cpu_s()
-            subject.measure(side, self._length)
-            is_quiet = side.compiler_cpu_s() - before <= _WARM_SHARE * (time.monotonic() - began)
-            quiet_rounds = quiet_rounds + 1 if is_quiet else 0
+        if _is_jvm(subject, side):
+            warm(side, partial(subject.measure, side, self._length), self._warm_s)
+
+
+def _is_jvm(subject: Subject, side: Side) -> bool:
+    """Whether the subject measures a Kafka that keeps running."""
+    return side.name == "kafka" and not subject.has_own_brokers

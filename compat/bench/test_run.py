@@ -15,7 +15,7 @@ from compat.bench import brokers, first_record, report
 from compat.bench.clients import sent_by
 from compat.bench.measure import cpu_s
 from compat.bench.metrics import SENDERS
-from compat.bench.run import Run
+from compat.bench.run import Run, warm
 from compat.bench.side import Side, loadgen
 from compat.bench.startup import started
 from compat.bench.subject import TURN, Figures, Length, Subject
@@ -61,6 +61,14 @@ def test_busy_processes_run_during_the_rounds_and_end_with_them() -> None:
     before, run = children(), Run(2, TURN, busy=2)
     run.measure(Noting(), sides("a"))
     assert run.samples["busy"] == {"a": [2, 2]} and children() == before
+
+
+def test_a_jvm_is_warmed_until_its_compilers_have_rested_twice_in_a_row() -> None:
+    compiling = [0.5, 0.01, 0.2, 0.01, 0.01, 0.5]
+    used: list[float] = []
+    jvm: Any = SimpleNamespace(cpu_s=lambda: len(used), compiler_cpu_s=lambda: sum(used))
+    warm(jvm, lambda: used.append(compiling.pop(0)), limit_s=60)
+    assert compiling == [0.5]
 
 
 @pytest.mark.needs("cc")
