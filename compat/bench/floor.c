@@ -21,7 +21,7 @@ enum { READ_BYTES = 64 << 10, RESPONSE_BYTES_MAX = 256, EVENTS = 256 };
 
 struct connection {
     int socket;
-    uint8_t *unread; // the beginning of a request that is not complete, with room for all of it; or NULL
+    uint8_t *unread; // the beginning of a request that is not complete, with room for all of it
     size_t unread_bytes, room_bytes;
 };
 
@@ -70,30 +70,33 @@ static size_t respond(const uint8_t *request, uint8_t *response) {
     return 8 + body_bytes;
 }
 
-// Keeps the beginning of a request until the rest arrives.
+// Keeps the beginning of a request until the rest arrives. The buffer stays, since new pages are expensive.
 static void keep(struct connection *c, const uint8_t *rest, size_t rest_bytes) {
-    size_t room_bytes = rest_bytes >= 4 && frame_bytes(rest) > READ_BYTES ? frame_bytes(rest) : READ_BYTES;
-    uint8_t *unread = NULL;
-    if (rest_bytes > 0) {
-        if (!(unread = malloc(room_bytes))) fail("malloc");
-        memcpy(unread, rest, rest_bytes);
+    size_t room_bytes = READ_BYTES + (rest_bytes >= 4 ? frame_bytes(rest) : 0);
+    if (rest_bytes > 0 && room_bytes > c->room_bytes) {
+        uint8_t *larger = malloc(room_bytes);
+        if (!larger) fail("malloc");
+        memcpy(larger, rest, rest_bytes);
+        free(c->unread);
+        c->unread = larger;
+        c->room_bytes = room_bytes;
+    } else if (rest_bytes > 0 && rest != c->unread) {
+        memmove(c->unread, rest, rest_bytes);
     }
-    free(c->unread);
-    *c = (struct connection){c->socket, unread, rest_bytes, room_bytes};
+    c->unread_bytes = rest_bytes;
 }
 
 // One read, and one send for the responses to all complete requests. Returns 0 when the connection has ended.
 static int serve(struct connection *c) {
     uint8_t *data = c->unread ? c->unread : input;
-    ssize_t got = recv(c->socket, data + c->unread_bytes, c->room_bytes - c->unread_bytes, 0);
+    ssize_t got = recv(c->socket, data + c->unread_bytes, c->unread ? c->room_bytes - c->unread_bytes : READ_BYTES, 0);
     if (got <= 0) return 0;
     size_t size = c->unread_bytes + got, at = 0, output_bytes = 0;
     for (; size - at >= 4 && size - at >= frame_bytes(data + at); at += frame_bytes(data + at)) {
         if (output_bytes > sizeof output - RESPONSE_BYTES_MAX) return 0; // more than the load generator sends at once
         output_bytes += respond(data + at, output + output_bytes);
     }
-    if (at == 0 && c->unread && size < c->room_bytes) c->unread_bytes = size;
-    else keep(c, data + at, size - at);
+    keep(c, data + at, size - at);
     return output_bytes == 0 || send(c->socket, output, output_bytes, MSG_NOSIGNAL) > 0;
 }
 
@@ -118,8 +121,8 @@ int main(int count, char **arguments) {
         for (int i = 0; i < ready; i++) {
             struct connection *c = events[i].data.ptr;
             if (!c) {
-                if (!(c = malloc(sizeof *c))) fail("malloc");
-                *c = (struct connection){.socket = accept(listener, NULL, NULL), .room_bytes = READ_BYTES};
+                if (!(c = calloc(1, sizeof *c))) fail("calloc");
+                c->socket = accept(listener, NULL, NULL);
                 watch(poller, c->socket, c);
             } else if (!serve(c)) {
                 close(c->socket);
