@@ -11,6 +11,7 @@ from collections.abc import Callable
 from struct import error as struct_error
 from typing import Any
 
+from klamm.kproto.codec_reader import read_uvarint
 from klamm.kproto.codec_source import FIXED, STEP_NUMBERS, STRING_LIMIT, Source, bad_length, bad_null
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.fields import MISSING, Field, Struct, UnknownTags
@@ -57,13 +58,11 @@ def _cut_message(text: str) -> bytes:
     return data if len(data) <= STRING_LIMIT else data[: STRING_LIMIT - 3].decode("utf-8", "ignore").encode() + b"..."
 
 
-def _write_tags(fields: UnknownTags, unknown: UnknownTags | None) -> bytes:
-    """Encode a tag section: known and unknown tagged fields, in ascending order."""
-    if unknown:
-        fields += unknown
-    parts = [write_uvarint(len(fields))]
-    last = -1
-    for tag, data in fields:
+def _write_tags(known: list[bytes], unknown: UnknownTags) -> bytes:
+    """Encode a tag section in ascending order. `known`: encoded fields, each with its tag and size."""
+    parts = [write_uvarint(len(known) + len(unknown)), *known]
+    last = read_uvarint(known[-1], 0)[0] if known else -1
+    for tag, data in unknown:
         if tag <= last or tag >= 0x7FFFFFFF:
             raise ProtocolError(f"invalid tag {tag} after tag {last}: tags must be ascending and below 2147483647")
         last = tag
@@ -109,6 +108,7 @@ _SCOPE: dict[str, Any] = {
     "STRING": _Lengths(STRING_LIMIT),
     "REFUSED": (struct_error, UnicodeEncodeError, TypeError, AttributeError, OverflowError),
     "cut_message": _cut_message,
+    "uvarint": write_uvarint,
     "write_tags": _write_tags,
     "write_uuids": _write_uuids,
     "missing_field": _missing_field,
@@ -136,18 +136,20 @@ class Encoder(Source):
         """The function that returns the tag section of a struct."""
         self.line("t = []")
         for field in sorted(tagged, key=lambda f: f.tag):
-            source = f"o.{field.name}"
+            source, tag = f"o.{field.name}", write_uvarint(field.tag)
             self.line(f"if not ({self.is_default(field, source)}):")
             self.depth += 1
             if field.type in FIXED and not field.array:
-                self.line(f"t.append(({field.tag}, {self.layout([FIXED[field.type]])[0]}({source})))")
+                pack, size = self.layout([FIXED[field.type]])
+                self.line(f"t.append({tag + write_uvarint(size)!r} + {pack}({source}))")
             else:
                 self.line("parts = []")
                 self.field(field, source, tagged=True)
                 self.flush()
-                self.line(f"t.append(({field.tag}, b''.join(parts)))")
+                self.line(f"t.append({tag!r} + uvarint(len(s := b''.join(parts))) + s)")
             self.depth -= 1
-        self.line("return write_tags(t, o.unknown_tagged_fields)")
+        self.line("if o.unknown_tagged_fields: return write_tags(t, o.unknown_tagged_fields)")
+        self.line("return uvarint(len(t)) + b''.join(t)")
         return self._function("def encode_tags(o):", cls)
 
     def _function(self, header: str, part: type[Struct]) -> Callable[..., Any]:

@@ -8,7 +8,7 @@ with `legacy_records.py`.
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final
 
 from klamm import native
@@ -55,6 +55,7 @@ from klamm.kproto.record_encoding import Headers as Headers
 from klamm.kproto.record_encoding import InvalidRecord as InvalidRecord
 from klamm.kproto.record_encoding import Record as Record
 from klamm.kproto.record_encoding import decode_records, encode_records, wrap
+from klamm.kproto.varint import VARINT
 
 _PREFIX = struct.Struct(">qiibI")
 _CHECKED = struct.Struct(">hiqqqhii")  # the part of the header that the CRC covers
@@ -337,6 +338,31 @@ def build_batch(
         base_sequence,
         len(rows),
     )
+    return _framed(base_offset, partition_leader_epoch, checked, body)
+
+
+def build_plain_batch(
+    pairs: Sequence[tuple[bytes, bytes | None]], timestamp: int, compression: int, producer: tuple[int, int] | None
+) -> bytes:
+    """`build_batch` for coordinators, in half the time: keys and values with one timestamp, from offset 0.
+
+    `producer`: id and epoch, if the batch is transactional. The sequence is 0 also without one, as Kafka writes it.
+    """
+    parts: list[bytes] = []
+    for delta, (key, value) in enumerate(pairs):
+        length = VARINT[-1 if value is None else len(value)]
+        record = b"".join((b"\0\0", VARINT[delta], VARINT[len(key)], key, length, value or b"", b"\0"))
+        parts += VARINT[len(record)], record
+    body = b"".join(parts)
+    if compression:
+        body = codecs.compress(compression, body, None)
+    attributes = compression if producer is None else compression | TRANSACTIONAL
+    producer_id, epoch = producer or (NO_PRODUCER_ID, NO_PRODUCER_EPOCH)
+    checked = _CHECKED.pack(attributes, len(pairs) - 1, timestamp, timestamp, producer_id, epoch, 0, len(pairs))
+    return _framed(0, NO_PARTITION_LEADER_EPOCH, checked, body)
+
+
+def _framed(base_offset: int, leader_epoch: int, checked: bytes, body: bytes) -> bytes:
     crc = crc32c(body, crc32c(checked))
     length = HEADER_SIZE - LOG_OVERHEAD + len(body)
-    return b"".join((_PREFIX.pack(base_offset, length, partition_leader_epoch, MAGIC, crc), checked, body))
+    return b"".join((_PREFIX.pack(base_offset, length, leader_epoch, MAGIC, crc), checked, body))

@@ -7,6 +7,8 @@ too long, so loops can catch both once. Unsigned varints of flexible messages ar
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from klamm.kproto.schema import RecordBytes
 
 ONE_BYTE: tuple[int, ...] = tuple((n >> 1) ^ -(n & 1) for n in range(128))
@@ -65,3 +67,17 @@ def write_varint(value: int) -> bytes:
         value >>= 7
     out.append(value)
     return bytes(out)
+
+
+class _Varints(dict[int, bytes]):
+    __slots__ = ()
+
+    def __missing__(self, value: int) -> bytes:
+        encoded = write_varint(value)
+        if -1 <= value < 512:
+            self[value] = encoded
+        return encoded
+
+
+VARINT: Mapping[int, bytes] = _Varints()
+"""`write_varint` for hot loops: small numbers need no call."""

@@ -156,6 +156,8 @@ class Driver(Generic[Rec]):
         """
         self._machine, self._log, self._clock, self._applied = machine, log, clock, applied
         self._end = log.high_watermark if end_offset is None else end_offset
+        self._known_committed = -1
+        """`_end` when the high watermark was last seen to cover it."""
         self._timeout_ms = timeout_ms
         self._parked: deque[_Parked] = deque()
         self._expired = 0
@@ -181,13 +183,13 @@ class Driver(Generic[Rec]):
             raise KafkaError(self._closed)
         decision = self._run(command)
         response = decision.response
-        if self._log.high_watermark >= self._end:
+        if self._end == self._known_committed or self._is_committed():
             if not isinstance(response, Reply):
                 return response
             if response.is_resolved:
                 return response.result()
             reply: Reply[R] = Reply()
-            self._follow(reply, response)
+            response.then(partial(self._resolve_soon, reply))
             return reply
         reply = Reply()
         deadline_ms = 0.0
@@ -218,6 +220,12 @@ class Driver(Generic[Rec]):
         while self._parked:
             self._fail(self._parked.popleft(), code)
         self._resolve_all()
+
+    def _is_committed(self) -> bool:
+        if self._log.high_watermark < self._end:
+            return False
+        self._known_committed = self._end
+        return True
 
     def _expire(self) -> None:
         """Fail the responses that have timed out. They are parked in the order of their deadlines."""
@@ -254,8 +262,10 @@ class Driver(Generic[Rec]):
                 if decision.settled is not None:
                     self._follow_up(decision.settled(error.code))
                 raise
-        self._set_all(decision.timers)
-        self._set_all(decision.lasting_timers)
+        if decision.timers:
+            self._set_all(decision.timers)
+        if decision.lasting_timers:
+            self._set_all(decision.lasting_timers)
         if decision.settled is not None:
             self._parked.append(_Parked(self._end, 0.0, decision, None, None))
 
@@ -305,13 +315,14 @@ class Driver(Generic[Rec]):
     def _follow(self, reply: Reply[Any], response: Any) -> None:
         """Resolve `reply` with `response`; if that is a pending Reply, when it is resolved."""
         if isinstance(response, Reply):
-            response.then(lambda result: self._resolve_soon(reply, result))
+            response.then(partial(self._resolve_soon, reply))
         else:
             self._resolved.append((reply, response))
 
     def _resolve_soon(self, reply: Reply[Any], result: Any) -> None:
         self._resolved.append((reply, result))
-        self._resolve_all()
+        if not self._busy:
+            self._resolve_all()
 
     def _resolve_all(self) -> None:
         if self._busy or self._is_resolving:
@@ -334,7 +345,8 @@ class Driver(Generic[Rec]):
     def _set_all(self, timers: Sequence[SetTimer | CancelTimer]) -> None:
         for timer in timers:
             if isinstance(timer, SetTimer):
-                self._timers.set(*timer)
+                key, delay_ms, command = timer
+                self._timers.set(key, delay_ms, command)
             else:
                 self._timers.cancel(timer.key)
 

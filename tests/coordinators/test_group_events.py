@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from klamm.coordinators.groups.group_events import HOLDERS_MAX, KEPT, GroupEvents, Holder
 from tests.clock import FakeClock
+from tests.coordinators.consumer.consumer_lab import ConsumerLab
 from tests.coordinators.group_lab import GroupLab
 
 
@@ -33,3 +34,17 @@ def test_large_groups_are_not_listed() -> None:
     for count in (HOLDERS_MAX, HOLDERS_MAX + 1):
         events.add("g", "rebalance", "", holders=(Holder(str(number), "", b"") for number in range(count)))
     assert [len(event.holders) for event in events.after(0)] == [HOLDERS_MAX, 0]
+
+
+async def test_a_large_consumer_group_names_its_few_members_with_partitions() -> None:
+    lab = ConsumerLab(t=3)
+    consumers = [lab.consumer(f"m{number}").join() for number in range(HOLDERS_MAX + 5)]
+    for _ in range(2):
+        lab.settle(*consumers)
+        holding = [consumer for consumer in consumers if consumer.owned]
+        consumers.append(lab.consumer(f"m{len(consumers)}-new").join())
+        event = [event for event in lab.coordinator.events.after(0) if event.kind == "rebalance"][-1]
+        assert sorted(holder.member_id for holder in event.holders) == sorted(consumer.id for consumer in holding)
+        holding[0].leave()
+        consumers.remove(holding[0])
+        consumers.append(lab.consumer(f"{holding[0].id}-again").join())

@@ -178,3 +178,17 @@ def test_memory_is_bounded_by_the_input() -> None:
         assert tracemalloc.get_traced_memory()[1] < 1 << 20
     finally:
         tracemalloc.stop()
+
+
+@settings(max_examples=40)
+@given(
+    st.lists(st.tuples(st.binary(max_size=700), st.none() | st.binary(max_size=700)), min_size=1, max_size=70),
+    timestamps,
+    st.sampled_from([compression.NONE, compression.LZ4]),
+    st.none() | st.tuples(st.integers(0, 2**63 - 1), st.integers(0, 32767)),
+)
+def test_a_plain_batch_is_that_of_the_general_builder(pairs, timestamp, codec, producer) -> None:
+    rows = [Record(offset, timestamp, key, value) for offset, (key, value) in enumerate(pairs)]
+    more = {"producer_id": producer[0], "producer_epoch": producer[1], "transactional": True} if producer else {}
+    expected = records.build_batch(rows, compression=codec, base_sequence=0, **more)
+    assert records.build_plain_batch(pairs, timestamp, codec, producer) == expected

@@ -10,6 +10,7 @@ import pytest
 from klamm.client.channel import Channel, Channels
 from klamm.control.groups import remove_members
 from klamm.control.inside import Inside
+from klamm.coordinators.groups.group_settings import TimesByGroup
 from klamm.kproto import errors
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
@@ -250,3 +251,21 @@ def test_intervals_that_a_user_has_set_stay(kind: str, source: str) -> None:
         "not lenient": {"klamm_lenient": "false"},
     }
     play(story, **settings.get(source, {}))
+
+
+@pytest.mark.parametrize(
+    ("settings", "intervals_ms"),
+    [
+        ({}, [0, 100, 1000]),
+        ({"group_consumer_assignment_interval_ms": "0"}, [0, 0, 0]),
+        ({"group_consumer_min_assignment_interval_ms": "200"}, [200, 200, 1000]),
+        ({"klamm_lenient": "false"}, [1000, 1000, 1000]),
+    ],
+)
+def test_large_groups_are_assigned_less_often(settings: dict[str, str], intervals_ms: list[int]) -> None:
+    async def story(world: World) -> list[int]:
+        broker = world.node().broker
+        times = TimesByGroup(broker.settings.group).of(broker.metadata.image, "g")
+        return [times.assignment_interval_of(members) for members in (32, 1000, 100_000)]
+
+    assert play(story, **settings) == intervals_ms

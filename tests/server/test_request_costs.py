@@ -5,7 +5,11 @@ A bound is a little above the count. Lower it with a gain; raise it only for wor
 
 from __future__ import annotations
 
+import asyncio
 import sys
+from contextlib import nullcontext
+from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -14,23 +18,44 @@ from tests.server.hot_requests import Scenarios
 from tests.server.read_events import plain_node
 
 BOUNDS = {
-    ("fetch", 4): 2100,
-    ("fetch", 17): 2200,
-    ("long_poll", 16): 4700,
-    ("heartbeat", 4): 1250,
-    ("consumer_heartbeat", 1): 2850,
-    ("commit", 9): 4200,
+    ("fetch", 4): 1900,
+    ("fetch", 17): 1900,
+    ("fetch", 17, 12): 10000,
+    ("session_fetch", 17, 12): 3050,
+    ("long_poll", 16): 4000,
+    ("heartbeat", 4): 1100,
+    ("consumer_heartbeat", 1): 2400,
+    ("commit", 2): 3050,
+    ("commit", 9): 3100,
+    ("commit", 9, 12): 10600,
+    ("rebalance", 9, 5, 10): 56000,
 }
-"""The scenario with its arguments, of which the first is the version."""
+"""The scenario with its arguments: versions, and the number of partitions or members."""
+GROWING = [("fetch", 17), ("session_fetch", 17), ("long_poll", 16), ("commit", 9), ("rebalance", 9, 5)]
+
+
+async def costs(data_dir: Path | None, rounds: int, scenarios: Any) -> dict[Any, int]:
+    """The count of the cheapest round of each. A run without a count comes first: it imports and compiles."""
+    counts = {}
+    async with plain_node(data_dir, **{"offsets.topic.num.partitions": "1"}) as served:
+        for name, *arguments in scenarios:
+            await getattr(Scenarios(served, nullcontext(), 1), name)(*arguments)
+            meter = Meter()
+            await getattr(Scenarios(served, meter, rounds), name)(*arguments)
+            each = len(meter.counts) // rounds
+            counts[name, *arguments] = min(
+                sum(meter.counts[at : at + each]) for at in range(0, len(meter.counts), each)
+            )
+    return counts
 
 
 @pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="the bounds are counted with Python 3.11")
-async def test_hot_requests_stay_cheap(tmp_path) -> None:
-    too_dear = {}
-    async with plain_node(tmp_path / "data", **{"offsets.topic.num.partitions": "1"}) as served:
-        for (name, *arguments), bound in BOUNDS.items():
-            meter = Meter()
-            await getattr(Scenarios(served, meter), name)(*arguments)
-            if min(meter.counts) > bound:
-                too_dear[name, *arguments] = min(meter.counts), bound
-    assert too_dear == {}
+def test_hot_requests_stay_cheap(tmp_path: Path) -> None:
+    counts = asyncio.run(costs(tmp_path / "data", 3, BOUNDS))
+    assert {scenario: count for scenario, count in counts.items() if count > BOUNDS[scenario]} == {}
+
+
+def test_ten_times_the_size_costs_at_most_twelve_times_as_much() -> None:
+    """Each request is served in one step, so that no periodic work of the node is counted."""
+    counts = asyncio.run(costs(None, 1, [(*scenario, size) for scenario in GROWING for size in (12, 120)]))
+    assert [scenario for scenario in GROWING if counts[*scenario, 120] > 12 * counts[*scenario, 12]] == [], counts

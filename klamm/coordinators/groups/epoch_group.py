@@ -21,6 +21,7 @@ from klamm.metadata.image.topics import EMPTY_TOPICS, TopicsImage
 
 if TYPE_CHECKING:
     from klamm.coordinators.groups.group_events import GroupEvents
+    from klamm.coordinators.groups.group_settings import GroupTimes
     from klamm.coordinators.groups.group_topics import GroupTopics
     from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, Entry
     from klamm.kproto.schema import Message
@@ -101,10 +102,11 @@ class EpochGroup(Group, Generic[M]):
             raise KafkaError(errors.UNKNOWN_MEMBER_ID, message)
         return member
 
-    def may_assign(self, epoch: int, now_ms: int, interval_ms: int) -> bool:
+    def may_assign(self, epoch: int, now_ms: int, times: GroupTimes) -> bool:
         """Whether new targets for `epoch` are needed, and the last ones are old enough."""
         if epoch <= self.target_epoch:
             return False
+        interval_ms = times.assignment_interval_of(len(self.members))
         return not self.target_timestamp_ms or now_ms >= self.target_timestamp_ms + interval_ms
 
     def has_unchecked_topics(self, topics: TopicsImage) -> bool:

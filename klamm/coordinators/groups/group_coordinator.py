@@ -33,7 +33,7 @@ from klamm.coordinators.groups.group_settings import (
 from klamm.coordinators.groups.group_shard import GroupShard
 from klamm.coordinators.groups.misplaced_groups import MisplacedGroups
 from klamm.coordinators.groups.offsets.group_offsets import GroupOffsets, OffsetReader
-from klamm.coordinators.groups.offsets.prepared_commit import PreparedCommit, commit_error, prepare
+from klamm.coordinators.groups.offsets.prepared_commit import PreparedCommit, commit_error
 from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition
 from klamm.coordinators.runtime.coordinator_record import EndTransaction, Entry, Producer
 from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
@@ -54,7 +54,8 @@ from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.entropy import Entropy
 from klamm.runtime.reply import Reply, gather, mapped
 from klamm.runtime.runtime import Runtime
-from klamm.runtime.steps import Scope, Work, do_at_once, in_parts
+from klamm.runtime.steps import Scope, Work, in_parts
+from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from klamm.coordinators.groups.consumer.consumer_description import DescribedConsumerGroup
@@ -74,6 +75,15 @@ GROUPS_PER_STEP: Final = 50
 def _no_share_states() -> ShareStates:
     """For coordinators without a broker."""
     raise KafkaError(errors.COORDINATOR_NOT_AVAILABLE)
+
+
+def _join_failed(code: int) -> JoinGroupResponse:
+    return join_error(code, "")
+
+
+def _heartbeat_failed(code: int) -> HeartbeatResponse:
+    """A heartbeat succeeds while the group is loading, as in Kafka."""
+    return HeartbeatResponse(error_code=errors.NONE if code == errors.COORDINATOR_LOAD_IN_PROGRESS else code)
 
 
 class GroupCoordinator:
@@ -128,25 +138,29 @@ class GroupCoordinator:
 
     @cached_property
     def consumers(self) -> ConsumerGroups:
-        from klamm.coordinators.groups.consumer.consumer_groups import ConsumerGroups
+        with importing():
+            from klamm.coordinators.groups.consumer.consumer_groups import ConsumerGroups
 
         return ConsumerGroups(self._settings.consumer, self._heartbeats, self._steps)
 
     @cached_property
     def shares(self) -> ShareGroups:
-        from klamm.coordinators.groups.share.share_groups import ShareGroups
+        with importing():
+            from klamm.coordinators.groups.share.share_groups import ShareGroups
 
         return ShareGroups(self.runtime, self._heartbeats, self._share_states)
 
     @cached_property
     def streams(self) -> StreamsGroups:
-        from klamm.coordinators.groups.streams.streams_groups import StreamsGroups
+        with importing():
+            from klamm.coordinators.groups.streams.streams_groups import StreamsGroups
 
         return StreamsGroups(self._heartbeats)
 
     @cached_property
     def _heartbeats(self) -> Heartbeats:
-        from klamm.coordinators.groups.heartbeats import Heartbeats
+        with importing():
+            from klamm.coordinators.groups.heartbeats import Heartbeats
 
         def times(group_id: str, protocol: str) -> GroupTimes:
             return self._times.of(self._image(), group_id, protocol)
@@ -180,24 +194,19 @@ class GroupCoordinator:
 
     def join(self, context: RequestContext, request: JoinGroupRequest) -> JoinGroupResponse | Reply[JoinGroupResponse]:
         """JoinGroup. The response waits for the group's rebalance."""
-        settings = self._settings
-
-        def failed(code: int) -> JoinGroupResponse:
-            return join_error(code, request.member_id)
-
-        if not request.group_id:
-            return failed(errors.INVALID_GROUP_ID)
+        settings, group_id = self._settings, request.group_id
+        if not group_id:
+            return join_error(errors.INVALID_GROUP_ID, request.member_id)
         if not settings.min_session_timeout_ms <= request.session_timeout_ms <= settings.max_session_timeout_ms:
-            return failed(errors.INVALID_SESSION_TIMEOUT)
-        try:
-            group = self.runtime.shard(request.group_id).groups.get(request.group_id)
-            if not request.member_id and (group is None or (group.is_empty and group.type_name != "classic")):
-                self.runtime.run(request.group_id, lambda shard: shard.create_group(request.group_id))
-        except KafkaError as error:
-            return join_error(error.code, "")
-        return self.runtime.execute(
-            request.group_id, lambda shard: shard.join(context, request), lambda code: join_error(code, "")
-        )
+            return join_error(errors.INVALID_SESSION_TIMEOUT, request.member_id)
+        if not request.member_id:
+            try:
+                group = self.runtime.shard(group_id).groups.get(group_id)
+                if group is None or (group.is_empty and group.type_name != "classic"):
+                    self.runtime.run(group_id, lambda shard: shard.create_group(group_id))
+            except KafkaError as error:
+                return _join_failed(error.code)
+        return self.runtime.execute(group_id, lambda shard: shard.join(context, request), _join_failed)
 
     def sync(self, request: SyncGroupRequest) -> SyncGroupResponse | Reply[SyncGroupResponse]:
         """SyncGroup. The response waits for the leader's assignment."""
@@ -206,14 +215,10 @@ class GroupCoordinator:
         return self.runtime.execute(request.group_id, lambda shard: shard.sync(request), sync_error)
 
     def heartbeat(self, request: HeartbeatRequest) -> HeartbeatResponse | Reply[HeartbeatResponse]:
-        """Heartbeat. It succeeds while the group is loading, as in Kafka."""
-
-        def failed(code: int) -> HeartbeatResponse:
-            return HeartbeatResponse(error_code=errors.NONE if code == errors.COORDINATOR_LOAD_IN_PROGRESS else code)
-
+        """Heartbeat."""
         if not request.group_id:
-            return failed(errors.INVALID_GROUP_ID)
-        return self.runtime.execute(request.group_id, lambda shard: shard.heartbeat(request), failed)
+            return _heartbeat_failed(errors.INVALID_GROUP_ID)
+        return self.runtime.execute(request.group_id, lambda shard: shard.heartbeat(request), _heartbeat_failed)
 
     def leave(self, request: LeaveGroupRequest) -> LeaveGroupResponse | Reply[LeaveGroupResponse]:
         """LeaveGroup in the form of version 3: members in an array."""
@@ -252,13 +257,16 @@ class GroupCoordinator:
 
     def prepare_commit(self, request: OffsetCommitRequest) -> Work[PreparedCommit]:
         """The part of `commit_offsets` that can be done in steps."""
-        return prepare(request, self._kafka_clock.time_ms(), self._settings.offset_metadata_max_bytes)
+        return PreparedCommit(request, self._kafka_clock.time_ms(), self._settings.offset_metadata_max_bytes).in_steps()
 
     def commit_offsets(
         self, context: RequestContext, request: OffsetCommitRequest, prepared: PreparedCommit | None = None
     ) -> OffsetCommitResponse | Reply[OffsetCommitResponse]:
         """OffsetCommit. The topics of `request` must have their names, and their ids if these are known."""
-        ready = do_at_once(self.prepare_commit(request)) if prepared is None else prepared
+        ready = (
+            prepared
+            or PreparedCommit(request, self._kafka_clock.time_ms(), self._settings.offset_metadata_max_bytes).at_once()
+        )
         return self.runtime.execute(
             request.group_id,
             lambda shard: shard.commit_offsets(context.api_version, request, ready),
@@ -328,7 +336,8 @@ class GroupCoordinator:
         self, context: RequestContext, group_ids: Sequence[str]
     ) -> list[DescribedConsumerGroup] | Reply[list[DescribedConsumerGroup]]:
         """ConsumerGroupDescribe."""
-        from klamm.coordinators.groups.consumer.consumer_description import ConsumerDescription
+        with importing():
+            from klamm.coordinators.groups.consumer.consumer_description import ConsumerDescription
 
         return self._describe(
             group_ids, lambda shard, ids: shard.consumers.description.describe(context, ids), ConsumerDescription.error
@@ -338,7 +347,8 @@ class GroupCoordinator:
         self, context: RequestContext, group_ids: Sequence[str]
     ) -> list[DescribedShareGroup] | Reply[list[DescribedShareGroup]]:
         """ShareGroupDescribe."""
-        from klamm.coordinators.groups.share.share_description import ShareDescription
+        with importing():
+            from klamm.coordinators.groups.share.share_description import ShareDescription
 
         return self._describe(
             group_ids, lambda shard, ids: shard.shares.description.describe(context, ids), ShareDescription.error
@@ -348,7 +358,8 @@ class GroupCoordinator:
         self, context: RequestContext, group_ids: Sequence[str]
     ) -> list[DescribedStreamsGroup] | Reply[list[DescribedStreamsGroup]]:
         """StreamsGroupDescribe."""
-        from klamm.coordinators.groups.streams.streams_description import StreamsDescription
+        with importing():
+            from klamm.coordinators.groups.streams.streams_description import StreamsDescription
 
         return self._describe(
             group_ids, lambda shard, ids: shard.streams.description.describe(context, ids), StreamsDescription.error

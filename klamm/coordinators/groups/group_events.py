@@ -44,7 +44,8 @@ class GroupEvents:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._events: deque[GroupEvent] = deque(maxlen=KEPT)
+        self._events: deque[tuple[Any, ...]] = deque(maxlen=KEPT)
+        """The fields of each `GroupEvent`: most are never read."""
         self.last = 0
         """The number of the last event."""
 
@@ -60,11 +61,10 @@ class GroupEvents:
         holders: Iterable[Holder] = (),
     ) -> None:
         self.last += 1
-        held = tuple(islice(holders, HOLDERS_MAX + 1)) if holders else ()
-        if len(held) > HOLDERS_MAX:
+        held: tuple[Holder, ...] = ()
+        if holders and len(held := tuple(islice(holders, HOLDERS_MAX + 1))) > HOLDERS_MAX:
             held = ()
-        event = GroupEvent(self.last, self._clock.time_ms(), group_id, kind, text, member_id, client_id, epoch, held)
-        self._events.append(event)
+        self._events.append((self.last, self._clock.time_ms(), group_id, kind, text, member_id, client_id, epoch, held))
 
     def clear(self) -> None:
         self._events.clear()
@@ -73,4 +73,4 @@ class GroupEvents:
         """Those after the event with that number, oldest first, of one group or of all."""
         if number >= self.last:
             return []
-        return [event for event in self._events if event.number > number and group_id in (None, event.group_id)]
+        return [GroupEvent(*event) for event in self._events if event[0] > number and group_id in (None, event[2])]

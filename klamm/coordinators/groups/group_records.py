@@ -12,6 +12,7 @@ from typing import Final
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, RecordTypes
 from klamm.kproto import group_records as g
 from klamm.kproto.schema import Message
+from klamm.system.descriptors import importing
 
 _NAMES: Final = {
     0: "LegacyOffsetCommit",
@@ -55,7 +56,8 @@ class _GroupRecordTypes(Mapping[int, tuple[type[Message], type[Message]]]):
     def __getitem__(self, record_type: int) -> tuple[type[Message], type[Message]]:
         if record_type not in self._classes:
             name = _NAMES[record_type]
-            module = import_module(f"klamm.kproto.{_MODULES.get(group_type_of(record_type), 'group_records')}")
+            with importing():
+                module = import_module(f"klamm.kproto.{_MODULES.get(group_type_of(record_type), 'group_records')}")
             self._classes[record_type] = getattr(module, f"{name}Key"), getattr(module, f"{name}Value")
         return self._classes[record_type]
 
@@ -75,7 +77,8 @@ _OFFSET_COMMIT_VERSION_WITH_EXPIRY: Final = 1
 
 def offset_record(group_id: str, topic: str, partition: int, value: g.OffsetCommitValue) -> CoordinatorRecord:
     version = _OFFSET_COMMIT_VERSION if value.expire_timestamp == -1 else _OFFSET_COMMIT_VERSION_WITH_EXPIRY
-    return CoordinatorRecord(g.OffsetCommitKey(group=group_id, topic=topic, partition=partition), value, version)
+    key = g.OffsetCommitKey(group=group_id, topic=topic, partition=partition)
+    return tuple.__new__(CoordinatorRecord, (key, value, version, None, None))  # faster than the constructor
 
 
 def offset_tombstone(group_id: str, topic: str, partition: int) -> CoordinatorRecord:

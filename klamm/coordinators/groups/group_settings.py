@@ -137,6 +137,10 @@ def default_values(image: MetadataImage, group_id: str) -> Mapping[str, Any]:
     }
 
 
+_SMALL_GROUP: Final = 32
+_MEMBERS_PER_MS: Final = 10
+
+
 class GroupTimes(NamedTuple):
     """What a group can override."""
 
@@ -146,6 +150,14 @@ class GroupTimes(NamedTuple):
     """Between two target assignments."""
     is_paced: bool = False
     """Whether the coordinator may choose shorter heartbeat intervals, see `heartbeats.py`."""
+    assignment_interval_ms_max: int = 0
+    """Up to this, the coordinator may choose a longer interval between the assignments of a large group."""
+
+    def assignment_interval_of(self, members: int) -> int:
+        """An assignment takes time for each member: one for each join would cost the square of their number."""
+        if members <= _SMALL_GROUP:
+            return self.assignment_interval_ms
+        return max(self.assignment_interval_ms, min(members // _MEMBERS_PER_MS, self.assignment_interval_ms_max))
 
 
 class StreamsValues(NamedTuple):
@@ -182,6 +194,7 @@ class TimesByGroup:
                 values[f"{protocol}.heartbeat.interval.ms"],
                 values[f"{protocol}.assignment.interval.ms"],
                 values.get(f"{protocol}.min.heartbeat.interval.ms", math.inf) <= QUICK_INTERVAL_MS,
+                values.get(f"{protocol}.max.assignment.interval.ms", 0),
             )
         return times
 

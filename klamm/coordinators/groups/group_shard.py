@@ -43,6 +43,7 @@ from klamm.log.machine import Decision
 from klamm.runtime.entropy import Entropy
 from klamm.runtime.runtime import Runtime
 from klamm.runtime.steps import in_parts
+from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from klamm.coordinators.groups.consumer.consumer_commands import ConsumerCommands
@@ -101,26 +102,30 @@ class GroupShard:
 
     @cached_property
     def consumers(self) -> ConsumerCommands:
-        from klamm.coordinators.groups.consumer.consumer_commands import ConsumerCommands
+        with importing():
+            from klamm.coordinators.groups.consumer.consumer_commands import ConsumerCommands
 
         return ConsumerCommands(self)
 
     @cached_property
     def shares(self) -> ShareCommands:
-        from klamm.coordinators.groups.share.share_commands import ShareCommands
+        with importing():
+            from klamm.coordinators.groups.share.share_commands import ShareCommands
 
         return ShareCommands(self)
 
     @cached_property
     def streams(self) -> StreamsCommands:
-        from klamm.coordinators.groups.streams.streams_commands import StreamsCommands
+        with importing():
+            from klamm.coordinators.groups.streams.streams_commands import StreamsCommands
 
         return StreamsCommands(self)
 
     def _commands(self, type_name: str) -> EpochCommands:
         return self.consumers if type_name == "consumer" else self.shares if type_name == "share" else self.streams
 
-    def _epoch_group(self, group_id: str) -> EpochGroup[Any] | None:
+    def epoch_group(self, group_id: str) -> EpochGroup[Any] | None:
+        """The group, if it is a consumer, share or streams group."""
         group = self.groups.get(group_id)
         return cast("EpochGroup[Any]", group) if group is not None and group.type_name in _EPOCH_TYPES else None
 
@@ -205,7 +210,7 @@ class GroupShard:
 
     def changed(self, group_id: str) -> None:
         """There may be news for the members of a consumer, share or streams group."""
-        if (group := self._epoch_group(group_id)) is not None:
+        if (group := self.epoch_group(group_id)) is not None:
             group.changes += 1
         self.news.wake(group_id)
 
@@ -221,7 +226,7 @@ class GroupShard:
         """Give loaded members one session timeout to send a heartbeat."""
         changes = Changes()
         for group_id in group_ids:
-            if (newer := self._epoch_group(group_id)) is not None:
+            if (newer := self.epoch_group(group_id)) is not None:
                 self._commands(newer.type_name).start_sessions(changes, newer)
             group = classic_group(self.groups, group_id)
             if group is None:
@@ -265,7 +270,8 @@ class GroupShard:
     ) -> Decision[OffsetCommitResponse, Entry]:
         """OffsetCommit. Raises KafkaError if the group refuses it."""
         group = self.groups.get(request.group_id)
-        self.check_dissolved(request.group_id, request.generation_id_or_member_epoch)
+        if self.dissolved:
+            self.check_dissolved(request.group_id, request.generation_id_or_member_epoch)
         if group is not None:
             group.validate_offset_commit(api_version, request)
         return self.offsets.commit(api_version, request, prepared)
@@ -284,7 +290,7 @@ class GroupShard:
         changes, group = Changes(), self.groups[group_id]
         if isinstance(group, ClassicGroup):
             self.rebalances.prepare_or_complete(changes, group, reason)
-        elif (newer := self._epoch_group(group_id)) is not None:
+        elif (newer := self.epoch_group(group_id)) is not None:
             self.events.add(group_id, "rebalance", reason, epoch=newer.epoch + 1)
             changes.records.append(newer.next_epoch())
         return changes.decide(None)

@@ -133,13 +133,13 @@ class Heartbeats:
             response = yield from waited(execute(is_repeated))
             if response.error_code or response.member_epoch < 0:
                 return response
-            content, changes = response.encode(version), self._changes(request)
+            content, changes = response.encode(version), _changes(shard, request)
             is_at_rest = changes is not None and last is not None and last[:3] == (group_id, content, changes)
             if not is_at_rest or shard is None or arrived_ms - last.arrived_ms < _EARLY * last.interval_ms:
                 break
             if shard.news.version == seen:
                 yield from self._hold(poll, shard, group_id, arrived_ms + last.interval_ms)
-            if (shard.news.version, self._changes(request)) == (seen, changes):
+            if (shard.news.version, _changes(shard, request)) == (seen, changes):
                 break
             is_repeated = True
         since_ms = last.at_rest_since_ms if is_at_rest else now_ms()
@@ -148,7 +148,7 @@ class Heartbeats:
         else:
             interval_ms = self._strain.interval_ms + (round(now_ms() - arrived_ms) if is_at_rest else 0)
         interval_ms = response.heartbeat_interval_ms = min(interval_ms, response.heartbeat_interval_ms)
-        if last is None and (group := self._group(group_id)) is not None:
+        if last is None and (group := _group(shard, group_id)) is not None:
             group.paced.add(response.member_id)
             if len(group.paced) > 2 * len(group.members):
                 group.paced.intersection_update(group.members)
@@ -170,7 +170,7 @@ class Heartbeats:
 
     def _note_connection(self, request: Any) -> None:
         """A member that goes on with a new connection has probably given up a heartbeat on its last one."""
-        group = self._group(request.group_id)
+        group = _group(self._shard(request.group_id), request.group_id)
         if request.member_epoch > 0 and group is not None and request.member_id in group.paced:
             self._strain.note()
 
@@ -180,17 +180,17 @@ class Heartbeats:
         except KafkaError:
             return None
 
-    def _group(self, group_id: str) -> EpochGroup[Any] | None:
-        shard = self._shard(group_id)
-        group = None if shard is None else shard.groups.get(group_id)
-        return group if isinstance(group, EpochGroup) else None
 
-    def _changes(self, request: Any) -> int | None:
-        """How often the group has changed. None: the member is gone or must give up work, or an assignment is due."""
-        group = self._group(request.group_id)
-        if group is None or (member := group.members.get(request.member_id)) is None:
-            return None
-        return None if getattr(member, "must_revoke", False) or group.epoch > group.target_epoch else group.changes
+def _group(shard: GroupShard | None, group_id: str) -> EpochGroup[Any] | None:
+    return None if shard is None else shard.epoch_group(group_id)
+
+
+def _changes(shard: GroupShard | None, request: Any) -> int | None:
+    """How often the group has changed. None: the member is gone or must give up work, or an assignment is due."""
+    group = _group(shard, request.group_id)
+    if group is None or (member := group.members.get(request.member_id)) is None:
+        return None
+    return None if getattr(member, "must_revoke", False) or group.epoch > group.target_epoch else group.changes
 
 
 def _java_interval_ms(at_rest_ms: float) -> int:

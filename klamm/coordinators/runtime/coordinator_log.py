@@ -23,9 +23,8 @@ from klamm.kproto.records import (
     CONTROL_ABORT,
     CONTROL_COMMIT,
     Batch,
-    Record,
     batches,
-    build_batch,
+    build_plain_batch,
     control_type,
     iter_records,
 )
@@ -119,18 +118,8 @@ class CoordinatorLog:
         if isinstance(first, EndTransaction):
             assert len(entries) == 1
             return end_of_transaction(*first.producer, first.coordinator_epoch, first.is_commit, now_ms)
-        rows = [Record(i, now_ms, r.encode_key(), r.encode_value()) for i, r in enumerate(entries)]  # type: ignore[union-attr]
-        # The sequence is 0, also without a producer: Kafka's coordinators write it.
-        if first.producer is None:
-            return build_batch(rows, compression=self._compression, base_sequence=0)
-        return build_batch(
-            rows,
-            compression=self._compression,
-            base_sequence=0,
-            producer_id=first.producer.id,
-            producer_epoch=first.producer.epoch,
-            transactional=True,
-        )
+        pairs = [r.as_bytes or (r.encode_key(), r.encode_value()) for r in entries]  # type: ignore[union-attr]
+        return build_plain_batch(pairs, now_ms, self._compression, first.producer)
 
     @property
     def high_watermark(self) -> int:

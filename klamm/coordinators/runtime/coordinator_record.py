@@ -35,16 +35,12 @@ class CoordinatorRecord(NamedTuple):
     """The encoded key and value, if they have been encoded already."""
 
     def encoded(self) -> CoordinatorRecord:
-        return self._replace(as_bytes=(self.encode_key(), self.encode_value()))
+        return tuple.__new__(CoordinatorRecord, (*self[:-1], (self.encode_key(), self.encode_value())))
 
     def encode_key(self) -> bytes:
-        if self.as_bytes is not None:
-            return self.as_bytes[0]
         return _INT16.pack(self.key.__schema__.key) + self.key.encode(0)
 
     def encode_value(self) -> bytes | None:
-        if self.as_bytes is not None:
-            return self.as_bytes[1]
         return None if self.value is None else _INT16.pack(self.version) + self.value.encode(self.version)
 
 

@@ -263,16 +263,15 @@ class CoordinatorRuntime(Generic[S]):
 
     def execute(self, key: str, command: Callable[[S], Decision[R, Entry]], failed: Callable[[int], R]) -> R | Reply[R]:
         """Run `command` on the shard of a key. The response waits for the commit. `failed(code)` is that of errors."""
-        index = partition_for(key, self._partition_count) if self._led else -1
-        return self.execute_at(index, command, failed)
+        return self.execute_at(partition_for(key, self._partition_count) if self._led else -1, command, failed)
 
     def execute_at(
         self, index: int, command: Callable[[S], Decision[R, Entry]], failed: Callable[[int], R]
     ) -> R | Reply[R]:
         """The same on the shard of a partition."""
         try:
-            shard, driver, _, _ = self._active(index)
-            return driver.execute(partial(command, shard), lambda code: failed(coordinator_error(code)))
+            active = self._active(index)
+            return active.driver.execute(partial(command, active.shard), lambda code: failed(coordinator_error(code)))
         except KafkaError as error:
             return failed(error.code)
 

@@ -33,6 +33,7 @@ from klamm.metadata.features import TRANSACTION_VERSION
 from klamm.runtime.clock import Timer
 from klamm.runtime.reply import Reply, mapped
 from klamm.runtime.steps import Lane, Work, in_parts
+from klamm.system.descriptors import importing
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -205,7 +206,8 @@ class TransactionCoordinator:
 
     def list_transactions(self, request: ListTransactionsRequest) -> Work[ListTransactionsResponse]:
         """ListTransactions, for all partitions that this broker leads. Raises KafkaError for an invalid pattern."""
-        from klamm.coordinators.groups.consumer.topic_pattern import compile_pattern  # large, and seldom needed
+        with importing():
+            from klamm.coordinators.groups.consumer.topic_pattern import compile_pattern  # large, and seldom needed
 
         if self.runtime.is_closed:
             return _not_listed(errors.COORDINATOR_NOT_AVAILABLE)

@@ -65,6 +65,7 @@ class Settings:
         """All effective settings of a group. With `klamm.lenient`, intervals that no user has set are short.
 
         `PROTOCOL.min.heartbeat.interval.ms` is added then: the shortest interval that the coordinator may choose.
+        `PROTOCOL.max.assignment.interval.ms` is the longest one between assignments.
         """
         layers = self.layers(image, GROUP_RESOURCE, group_id)
         values = group_values(layers)
@@ -74,6 +75,7 @@ class Settings:
 
         for protocol in ("consumer", "share", "streams") if self._config.bool("klamm.lenient") else ():
             if not is_set(name := f"{protocol}.assignment.interval.ms"):
+                values[f"{protocol}.max.assignment.interval.ms"] = values[name]
                 values[name] = layers.integer(f"group.{protocol}.min.assignment.interval.ms")
             if not is_set(f"{protocol}.heartbeat.interval.ms"):
                 name = f"{protocol}.min.heartbeat.interval.ms"

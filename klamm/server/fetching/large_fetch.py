@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 LARGE: Final = 500
 """Partitions that are read at once."""
-_PART: Final = 20
+_PART: Final = 50
 _ABSENT: Final = (errors.UNKNOWN_TOPIC_ID, errors.UNKNOWN_TOPIC_OR_PARTITION)
 """Errors of partitions that come last in a response, in this order."""
 
@@ -29,7 +29,6 @@ class Reading(Protocol):
 
     def begin(self) -> None: ...
     def read(self, wants: Sequence[Want]) -> bool: ...
-    def visible_end(self, want: Want) -> int: ...
     def wait(self, done: Callable[[], None], *, has_moved: bool) -> bool: ...
     def response(self) -> FetchResponse: ...
 
@@ -48,11 +47,11 @@ def serve(
 
 def read_and_respond(reading: Reading) -> Work[FetchResponse]:
     """Read, wait if that is not enough, and read again."""
-    is_enough, ends = yield from _read(reading)
+    is_enough, wants, marks = yield from _read(reading)
     if not is_enough:
         waited: Reply[None] = Reply()
         # Appends to partitions that were read in earlier steps do not wake this fetch.
-        has_moved = any(reading.visible_end(want) != end for want, end in ends)
+        has_moved = _marks(wants) != marks
         if reading.wait(lambda: waited.resolve(None), has_moved=has_moved):
             yield waited
             yield from _read(reading)
@@ -70,21 +69,30 @@ def read_and_respond(reading: Reading) -> Work[FetchResponse]:
     return whole or reading.response()
 
 
-def _read(reading: Reading) -> Work[tuple[bool, list[tuple[Want, int]]]]:
-    """Returns whether that is enough, and the end of each partition at that time."""
+def _read(reading: Reading) -> Work[tuple[bool, list[Want], list[int]]]:
+    """Returns whether that is enough, the partitions, and the mark of each when it was read."""
     is_enough = False
-    ends: list[tuple[Want, int]] = []
+    wants = list(reading.fetch.wants.values())
+    marks: list[int] = []
     found: list[tuple[Want, Data]] = []
     absent: dict[int, list[tuple[Want, Data]]] = {code: [] for code in _ABSENT}
     reading.begin()
-    for part in in_parts(list(reading.fetch.wants.values()), _PART):
+    for part in in_parts(wants, _PART):
         is_enough |= reading.read(part)
-        ends += [(want, reading.visible_end(want)) for want in part]
+        marks += _marks(part)
         for row in reading.results:
             absent.get(row[1].error_code, found).append(row)
         yield
     reading.results = found + [row for code in _ABSENT for row in absent[code]]
-    return is_enough, ends
+    return is_enough, wants, marks
+
+
+def _marks(wants: Sequence[Want]) -> list[int]:
+    """For each partition, a number that changes when more of it can be read."""
+    return [
+        -1 if (replica := want.replica) is None else replica.log.high_watermark + replica.log.last_stable_offset
+        for want in wants
+    ]
 
 
 def _append(whole: FetchResponse, part: FetchResponse) -> None:

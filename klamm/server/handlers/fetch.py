@@ -246,10 +246,6 @@ class _Reading:
                     wants[key] = wants.pop(key)
         return fetch_response(self.results, fetch.session_id, context.api_version, self._broker.replicas.image, context)
 
-    def visible_end(self, want: Want) -> int:
-        """The end offset up to which clients can read the replica now."""
-        return -1 if want.replica is None else want.replica.visible_end(self._request.isolation_level)
-
     def may_wait(self) -> bool:
         """Whether it would wait if there were too little data."""
         if self._request.max_wait_ms <= 0 or self._broker.fetch_max_wait_ms <= 0 or not self.fetch.wants:

@@ -6,30 +6,54 @@ v9 the consumer group protocol, and GROUP_ID_NOT_FOUND (KIP-848); v10 topic ids 
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from klamm.kproto import errors
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from klamm.kproto.request import RequestContext
-from klamm.metadata.image.topics import TopicImage
+from klamm.metadata.image.topics import TopicImage, TopicsImage
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Work, in_parts
+from klamm.runtime.steps import Work, in_parts, waited
 from klamm.server.broker import Broker
 
 RequestedTopic = OffsetCommitRequest.OffsetCommitRequestTopic
 ResponseTopic = OffsetCommitResponse.OffsetCommitResponseTopic
 
 _TOPIC_IDS_SINCE = 10
+_PARTITIONS_AT_ONCE = 128
 TOPICS_PER_STEP = 64
 PARTITIONS_PER_STEP = 256
 
 
-def handle(broker: Broker, context: RequestContext, request: OffsetCommitRequest) -> Work[OffsetCommitResponse]:
-    def commit(accepted: OffsetCommitRequest) -> Work[OffsetCommitResponse]:
-        prepared = yield from broker.groups.prepare_commit(accepted)
-        committing = broker.groups.commit_offsets(context, accepted, prepared)
-        return (yield committing) if isinstance(committing, Reply) else committing
+def handle(
+    broker: Broker, context: RequestContext, request: OffsetCommitRequest
+) -> OffsetCommitResponse | Reply[OffsetCommitResponse] | Work[OffsetCommitResponse]:
+    by_id = context.api_version >= _TOPIC_IDS_SINCE
+    if _identify(request, broker.metadata.image.topics, by_id):
+        return broker.groups.commit_offsets(context, request)
+    return commit_existing(broker, request, by_id, partial(_commit_in_steps, broker, context))
 
-    return commit_existing(broker, request, context.api_version >= _TOPIC_IDS_SINCE, commit)
+
+def _identify(request: OffsetCommitRequest, topics: TopicsImage, by_id: bool) -> bool:
+    """Give the topics both name and id. False if that takes more than a step, or a partition does not exist."""
+    room = _PARTITIONS_AT_ONCE
+    for requested in request.topics:
+        found = topics.by_id.get(requested.topic_id) if by_id else topics.by_name.get(requested.name)
+        room -= len(requested.partitions)
+        if found is None or room < 0 or not requested.partitions:
+            return False
+        for partition in requested.partitions:
+            if partition.partition_index not in found.partitions:
+                return False
+        requested.name, requested.topic_id = found.name, found.topic_id
+    return True
+
+
+def _commit_in_steps(
+    broker: Broker, context: RequestContext, request: OffsetCommitRequest
+) -> Work[OffsetCommitResponse]:
+    prepared = yield from broker.groups.prepare_commit(request)
+    return (yield from waited(broker.groups.commit_offsets(context, request, prepared)))
 
 
 def commit_existing(

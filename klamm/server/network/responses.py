@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from itertools import compress, count
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors
@@ -107,12 +108,11 @@ def _joined(parts: list[RecordBytes]) -> Encoded:
     """The same bytes, with neighbouring small parts in one."""
     chunks: Encoded = []
     begin = 0
-    for at, part in enumerate(parts):
-        if len(part) >= _COPY_BELOW_BYTES:
-            if begin < at:
-                chunks.append(b"".join(parts[begin:at]))
-            chunks.append(part)
-            begin = at + 1
+    for at in compress(count(), map(_COPY_BELOW_BYTES.__le__, map(len, parts))):  # the large ones
+        if begin < at:
+            chunks.append(b"".join(parts[begin:at]))
+        chunks.append(parts[at])
+        begin = at + 1
     if begin < len(parts):
         chunks.append(b"".join(parts[begin:]))
     return chunks

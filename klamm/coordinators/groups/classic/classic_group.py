@@ -6,7 +6,9 @@ alone and are lost with a restart, as in Kafka.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from enum import Enum
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final, Protocol
 
 from klamm.coordinators.groups.classic.classic_member import ClassicMember, Protocols
@@ -28,6 +30,7 @@ if TYPE_CHECKING:
 CONSUMER: Final = "consumer"
 """The protocol type of consumers, the only one whose metadata the coordinator can decode."""
 
+_REBALANCE_TIMEOUT: Final[Callable[[ClassicMember], int]] = attrgetter("rebalance_timeout_ms")
 _NO_STATIC_MEMBERS: Final[dict[str, str]] = {}
 """Of all groups without static members, which are most. It stays empty."""
 
@@ -59,6 +62,7 @@ class ClassicGroup(Group):
     __slots__ = (
         "_rebalance",
         "_sessions",
+        "_subscriptions",
         "generation_id",
         "is_storing",
         "leader_id",
@@ -70,7 +74,6 @@ class ClassicGroup(Group):
         "state",
         "state_timestamp_ms",
         "static_members",
-        "subscribed_topics",
     )
 
     def __init__(self, group_id: str, now_ms: int, sessions: Sessions) -> None:
@@ -93,8 +96,8 @@ class ClassicGroup(Group):
         """A member joined during the initial delay, so that this starts again."""
         self.is_storing = False
         """The assignment of this generation is appended, but not committed yet."""
-        self.subscribed_topics: frozenset[str] | None = None
-        """The topics of all members of a consumer group; None if they are unknown."""
+        self._subscriptions: tuple[bytes, ...] | frozenset[str] | None = None
+        """`subscribed_topics`; until they are needed, the metadata of the members of this generation."""
 
     def transition(self, state: GroupState, now_ms: int) -> None:
         self.previous_state, self.state = self.state, state
@@ -126,9 +129,11 @@ class ClassicGroup(Group):
             member.assignment = saved.assignment
             self.members[saved.member_id] = member
             self._note_static(member)
-        self._recount()
+        if before.keys() != self.members.keys():
+            self._recount()
+        self._rest()
         self.previous_state, self.state = self.state, STABLE if self.members else EMPTY
-        self.subscribed_topics = self._subscribed_topics()
+        self._note_subscriptions()
 
     # Who takes part in a rebalance
 
@@ -144,7 +149,6 @@ class ClassicGroup(Group):
         if before is not None:
             self._rebalance = None
             self.rebalance.pending_join, self.rebalance.pending_sync = before.pending_join, before.pending_sync
-            self._rest()
 
     def _rest(self) -> None:
         if self._rebalance is not None and self._rebalance.is_over:
@@ -229,6 +233,9 @@ class ClassicGroup(Group):
 
     def update(self, member: ClassicMember, protocols: Protocols) -> None:
         """Change the protocols of a member."""
+        if protocols.keys() == member.protocols.keys():
+            member.protocols = protocols
+            return
         rebalance = self.rebalance
         rebalance.remove(member)
         member.protocols = protocols
@@ -272,7 +279,7 @@ class ClassicGroup(Group):
     @property
     def rebalance_timeout_ms(self) -> int:
         """The longest of all members."""
-        return max((m.rebalance_timeout_ms for m in self.members.values()), default=0)
+        return max(map(_REBALANCE_TIMEOUT, self.members.values()), default=0)
 
     @property
     def can_rebalance(self) -> bool:
@@ -306,33 +313,36 @@ class ClassicGroup(Group):
         first = next(iter(members))
         candidates = [name for name in first.protocols if self.rebalance.is_common(name)]
         votes = dict.fromkeys(candidates, 0)
+        if len(candidates) == 1:
+            return candidates[0]
         for member in members:
-            votes[next(name for name in member.protocols if name in votes)] += 1
+            for name in member.protocols:
+                if name in votes:
+                    votes[name] += 1
+                    break
         return min(votes, key=lambda name: (-votes[name], java_bucket(name)))
 
     def next_generation(self, now_ms: int) -> None:
         """End the join phase: select the protocol, or be empty."""
         self.generation_id += 1
         self.protocol_name = self.select_protocol() if self.members else None
-        self.subscribed_topics = self._subscribed_topics()
+        self._note_subscriptions()
         self.transition(COMPLETING_REBALANCE if self.members else EMPTY, now_ms)
         self.rebalance.pending_sync.clear()
 
-    def _subscribed_topics(self) -> frozenset[str] | None:
-        if self.protocol_type != CONSUMER:
-            return None
-        if not self.members:
-            return frozenset()
-        if self.protocol_name is None:
-            return None
-        topics: set[str] = set()
-        for member in self.members.values():
-            try:
-                # An int16 version comes first. Every version begins with the fields of version 0.
-                topics.update(ConsumerProtocolSubscription.decode(member.metadata(self.protocol_name)[2:], 0).topics)
-            except ProtocolError:
-                return None
-        return shared_set(topics)
+    def _note_subscriptions(self) -> None:
+        name = self.protocol_name
+        if self.protocol_type != CONSUMER or (name is None and self.members):
+            self._subscriptions = None
+        else:
+            self._subscriptions = tuple(member.protocols.get(name or "", b"") for member in self.members.values())
+
+    @property
+    def subscribed_topics(self) -> frozenset[str] | None:
+        """The topics of all members of a consumer group; None if they are unknown."""
+        if isinstance(self._subscriptions, tuple):
+            self._subscriptions = _topics_in(set(self._subscriptions))
+        return self._subscriptions
 
     # The interface of all groups
 
@@ -433,6 +443,17 @@ class ClassicGroup(Group):
         if self.state is STABLE and self.protocol_type == CONSUMER and self.subscribed_topics is not None:
             return commit_ms
         return None
+
+
+def _topics_in(subscriptions: Iterable[bytes]) -> frozenset[str] | None:
+    topics: set[str] = set()
+    for metadata in subscriptions:
+        try:
+            # An int16 version comes first. Every version begins with the fields of version 0.
+            topics.update(ConsumerProtocolSubscription.decode(metadata[2:], 0).topics)
+        except ProtocolError:
+            return None
+    return shared_set(topics)
 
 
 def classic_group(groups: Groups, group_id: str) -> ClassicGroup | None:

@@ -5,7 +5,6 @@ The checks have Kafka's order: size of the group, protocols, identity of the mem
 
 from __future__ import annotations
 
-import uuid
 from collections.abc import Callable
 from sys import intern
 from typing import Final
@@ -16,7 +15,6 @@ from klamm.coordinators.groups.classic.classic_group import (
     PREPARING_REBALANCE,
     STABLE,
     ClassicGroup,
-    classic_group,
     join_error,
 )
 from klamm.coordinators.groups.classic.classic_member import ClassicMember, Protocols
@@ -29,6 +27,7 @@ from klamm.coordinators.runtime.coordinator_record import Entry
 from klamm.kproto import errors
 from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from klamm.kproto.request import RequestContext
+from klamm.kproto.uuids import uuid_hex
 from klamm.log.machine import Decision
 from klamm.runtime.entropy import Entropy
 from klamm.runtime.reply import Reply
@@ -60,10 +59,10 @@ class ClassicJoin:
         The response is a Reply while the group waits for its other members.
         """
         changes = Changes()
-        group = classic_group(self._groups, request.group_id)
-        if group is None:
+        group = self._groups.get(request.group_id)
+        if not isinstance(group, ClassicGroup):
             return changes.decide(join_error(errors.UNKNOWN_MEMBER_ID, request.member_id))
-        if not self._has_room(group, request.member_id):
+        if len(group.members) >= self._settings.max_size and not self._has_room(group, request.member_id):
             group.remove(request.member_id)
             return changes.decide(join_error(errors.GROUP_MAX_SIZE_REACHED, ""))
         protocols = protocols_of(request)
@@ -93,7 +92,7 @@ class ClassicJoin:
     ) -> JoinAnswer:
         instance_id = request.group_instance_id
         prefix = (context.client_id or "") if instance_id is None else instance_id
-        member_id = f"{prefix}-{uuid.UUID(bytes=self._entropy.uuid())}"
+        member_id = f"{prefix}-{uuid_hex(self._entropy.uuid())}"
         if instance_id is not None:
             if instance_id in group.static_members:
                 return self._replace_static(changes, context, request, group, member_id, protocols)
@@ -124,14 +123,17 @@ class ClassicJoin:
             return join_error(errors.UNKNOWN_MEMBER_ID, member_id)
         # A join without a change is repeated, or that of a follower. A leader requests a rebalance with it, for reasons
         # that are not in its metadata.
-        if member.has_protocols(protocols) and (
+        if (
             group.state is COMPLETING_REBALANCE or (group.state is STABLE and group.leader_id != member_id)
-        ):
+        ) and member.has_protocols(protocols):
             return joined(group, member_id)
-        reason = f"member {member_id} joins during {group.state.value}; reason: {_reason(request)}"
         joining = self._update(request, group, member, protocols)
         self._note(group, member, request)
-        self._rebalance.prepare_or_complete(changes, group, reason)
+        if group.state is PREPARING_REBALANCE:
+            self._rebalance.maybe_complete_join(changes, group)
+        else:
+            reason = f"member {member_id} joins during {group.state.value}; reason: {_reason(request)}"
+            self._rebalance.prepare(changes, group, reason)
         return joining
 
     def _add(

@@ -79,14 +79,13 @@ class ClassicMember:
 
     def respond_to_sync(
         self, code: int, assignment: bytes = b"", protocol_type: str | None = None, protocol_name: str | None = None
-    ) -> bool:
-        """Complete the pending SyncGroup; False if there is none."""
+    ) -> None:
+        """Complete the pending SyncGroup, if there is one."""
         reply, self.sync_reply = self.sync_reply, None
         if reply is None:
-            return False
+            return
         reply.resolve(
             SyncGroupResponse(
                 error_code=code, assignment=assignment, protocol_type=protocol_type, protocol_name=protocol_name
             )
         )
-        return True

@@ -121,11 +121,11 @@ class ClassicRebalance:
         self.events.add(
             group.group_id, "generation", f"all {len(group.members)} members have joined", epoch=group.generation_id
         )
-        for member in group.members.values():
-            group.respond_to_join(member, joined(group, member.member_id))
+        for member_id, member in group.members.items():
+            group.respond_to_join(member, joined(group, member_id))
             self.keep_alive(changes, group, member)
             member.is_new = False
-            group.rebalance.pending_sync[member.member_id] = None
+        group.rebalance.pending_sync.update(dict.fromkeys(group.members))
         generation = group.generation_id
         changes.set_timer(
             ("sync", group.group_id),
@@ -186,12 +186,13 @@ class ClassicRebalance:
     def respond_to_syncs(self, changes: Changes, group: ClassicGroup, code: int) -> None:
         """Respond to all pending SyncGroups with the assignment or an error, and restart the sessions."""
         for member in group.members.values():
+            if member.sync_reply is None:
+                continue
             if code:
-                was_pending = member.respond_to_sync(code)
+                member.respond_to_sync(code)
             else:
-                was_pending = member.respond_to_sync(code, member.assignment, group.protocol_type, group.protocol_name)
-            if was_pending:
-                self.keep_alive(changes, group, member)
+                member.respond_to_sync(code, member.assignment, group.protocol_type, group.protocol_name)
+            self.keep_alive(changes, group, member)
 
     def _expire_sync(self, group_id: str, generation: int) -> Decision[None, Any]:
         """Remove members that have joined this generation, but not sent SyncGroup (KAFKA-10134)."""
@@ -214,7 +215,7 @@ class ClassicRebalance:
 
     def keep_alive(self, changes: Changes, group: ClassicGroup, member: ClassicMember) -> None:
         """Restart the member's session."""
-        self.expect(changes, group.group_id, member.member_id, member.session_timeout_ms)
+        changes.set_timer(("session", group.group_id, member.member_id), member.session_timeout_ms, self._session_end)
 
     def expect(self, changes: Changes, group_id: str, member_id: str, timeout_ms: int) -> None:
         """Remove the member, or a member id that is not used yet, unless it sends a request within `timeout_ms`."""

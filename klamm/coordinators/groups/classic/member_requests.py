@@ -48,8 +48,8 @@ class MemberRequests:
     def sync(self, request: SyncGroupRequest) -> SyncDecision:
         """Get the member's assignment; the leader sends those of all. The response is a Reply until it has done so."""
         changes = Changes()
-        group = classic_group(self._groups, request.group_id)
-        if group is None or group.state is EMPTY:
+        group = self._groups.get(request.group_id)
+        if not isinstance(group, ClassicGroup) or group.state is EMPTY:
             return changes.decide(sync_error(errors.UNKNOWN_MEMBER_ID))
         if code := self._check_sync(group, request):
             return changes.decide(sync_error(code))
@@ -172,4 +172,4 @@ class MemberRequests:
 
 def _differ(given: str | None, known: str | None) -> bool:
     """Whether a member has sent another protocol than the group's. Clients before version 5 send none."""
-    return given is not None and known is not None and given != known
+    return given != known and given is not None and known is not None

@@ -195,7 +195,7 @@ class ClassicMembers:
     def _expect_join(self, changes: Changes, group: ConsumerGroup, member: ConsumerMember) -> None:
         """The member has to join again within its rebalance timeout. More heartbeats do not prolong it."""
         if member.member_id not in group.must_join:
-            group.must_join |= {member.member_id}
+            group.expect_join(member.member_id)
             key = group.group_id, member.member_id
             reason = "the classic member failed to join within the rebalance timeout"
             self._parts.removal.set_deadline(changes, "classic join", *key, member.rebalance_timeout_ms, reason)

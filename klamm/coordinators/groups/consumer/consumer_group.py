@@ -5,6 +5,7 @@ All of it is in the log. Only `apply` changes it.
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Set
 from enum import Enum
 from typing import Any
 
@@ -15,6 +16,7 @@ from klamm.coordinators.groups.consumer.consumer_records import described_by, gr
 from klamm.coordinators.groups.consumer.subscriptions import ResolvedPattern, Subscriptions
 from klamm.coordinators.groups.epoch_group import NO_TARGET
 from klamm.coordinators.groups.group import CommitTopic
+from klamm.coordinators.groups.group_events import HOLDERS_MAX, Holder
 from klamm.coordinators.groups.shared_values import shared_set
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import errors
@@ -34,7 +36,7 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
     """One group. A command that creates it works on an object that is dropped; the records create another."""
 
     type_name = "consumer"
-    must_join: frozenset[str] = frozenset()
+    must_join: Set[str] = frozenset()
     """The classic members with a deadline for their next JoinGroup. It is not in the log."""
 
     def __init__(self, group_id: str) -> None:
@@ -47,6 +49,8 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
         """Whether the log has a list of topics from Kafka 4.0."""
         self._taken: dict[bytes, dict[int, int]] | None = None
         """Topic id -> partition -> epoch of the member that has it. None as long as there is one member at most."""
+        self._holding: dict[str, None] | None = None
+        """The members with assigned partitions. None until the group has more than `HOLDERS_MAX` members."""
 
     # Records
 
@@ -101,6 +105,11 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
             if old.instance_id is not None and self.static_members.get(old.instance_id) == member_id:
                 del self.static_members[old.instance_id]
         self.subscriptions.replace(old, member)
+        if self._holding is not None:
+            if member is not None and member.assigned:
+                self._holding[member_id] = None
+            else:
+                self._holding.pop(member_id, None)
         if member is None:
             del self.members[member_id]
             self.forget_join(member_id)
@@ -113,8 +122,14 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
 
     def forget_join(self, member_id: str) -> None:
         """The member has joined again, or is removed."""
-        if member_id in self.must_join:
-            self.must_join -= {member_id}
+        if isinstance(self.must_join, set):
+            self.must_join.discard(member_id)
+
+    def expect_join(self, member_id: str) -> None:
+        """A classic member has to join again."""
+        if not isinstance(self.must_join, set):
+            self.must_join = set()
+        self.must_join.add(member_id)
 
     # Queries
 
@@ -123,6 +138,15 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
         if self._taken is not None:
             return partition in self._taken.get(topic_id, ())
         return any(member.assigned_since(topic_id, partition) is not None for member in self.members.values())
+
+    def holders(self) -> list[Holder]:
+        """The members with partitions, for an event; none if they are too many. Each join needs them."""
+        members: Iterable[ConsumerMember] = self.members.values()
+        if len(self.members) > HOLDERS_MAX:
+            if self._holding is None:
+                self._holding = {member.member_id: None for member in members if member.assigned}
+            members = () if len(self._holding) > HOLDERS_MAX else map(self.members.__getitem__, self._holding)
+        return [Holder(member.member_id, member.client_id, member.assigned) for member in members if member.assigned]
 
     def static_member(self, instance_id: str | None) -> ConsumerMember | None:
         member_id = None if instance_id is None else self.static_members.get(instance_id)

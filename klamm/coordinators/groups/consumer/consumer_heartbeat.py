@@ -142,24 +142,22 @@ class ConsumerHeartbeat:
             parts.removal.events.add(
                 group.group_id, "join", text, member_id=member_id, client_id=updated.client_id, epoch=group.epoch
             )
-        if updated != member:
-            changes.records.append(records.member_record(group.group_id, updated))
-        pattern_change = parts.patterns.change(changes, group, member, updated)
-        has_new_topics = updated.topics != member.topics
         times = parts.times.of(parts.topics.image, group.group_id)
-        reconciled_member = advance(
-            parts,
-            changes,
-            group,
-            Update(
+        if updated == member and _is_at_rest(group, member, parts.topics):
+            reconciled_member = member
+        else:
+            if updated != member:
+                changes.records.append(records.member_record(group.group_id, updated))
+            pattern_change = parts.patterns.change(changes, group, member, updated)
+            has_new_topics = updated.topics != member.topics
+            update = Update(
                 member,
                 updated,
                 needs_target=has_new_topics or pattern_change is PatternChange.RESOLVED,
                 has_new_topics=has_new_topics or pattern_change is not PatternChange.NONE,
                 owned=request.topic_partitions,
-            ),
-            times,
-        )
+            )
+            reconciled_member = advance(parts, changes, group, update, times)
         parts.patterns.refresh(changes, context, group, member, updated)
         parts.removal.set_session(changes, group.group_id, member_id, times.session_timeout_ms)
         return _response(request, member, reconciled_member, times.heartbeat_interval_ms)
@@ -240,14 +238,14 @@ def advance(
                 "rebalance",
                 _reason(update) if needs_epoch else "the partitions of its topics have changed",
                 epoch=epoch,
-                holders=(Holder(m.member_id, m.client_id, m.assigned) for m in group.members.values() if m.assigned),
+                holders=group.holders(),
             )
         group.checked_topics(topics.image.topics, epoch)
         if group.has_old_topics:
             changes.records.append(records.old_topics_tombstone(group.group_id))
     target = Target(group.target_epoch, group.target_of(after))
     now_ms = parts.clock.time_ms()
-    if group.may_assign(epoch, now_ms, times.assignment_interval_ms):
+    if group.may_assign(epoch, now_ms, times):
         targets = compute_targets(group, after, subscriptions, assignor, topics)
         for member_id, assignment in targets.changed.items():
             changes.records.append(records.target_record(group.group_id, member_id, assignment))
@@ -272,6 +270,15 @@ def advance(
         if moved.classic is None:
             parts.removal.set_rebalance_deadline(changes, group.group_id, moved)
     return moved
+
+
+def _is_at_rest(group: ConsumerGroup, member: ConsumerMember, topics: GroupTopics) -> bool:
+    """Whether `advance` has nothing to do for a member that has not changed."""
+    return (
+        group.epoch == group.target_epoch
+        and member.is_reconciled_to(group.epoch)
+        and not group.has_unchecked_topics(topics.image.topics)
+    )
 
 
 def _reason(update: Update) -> str:
@@ -311,6 +318,13 @@ def _updated(member: ConsumerMember, context: RequestContext, request: ConsumerG
         request.subscribed_topic_regex,
         request.rebalance_timeout_ms,
     )
+    if (
+        (names, pattern, request.rack_id, request.server_assignor, timeout_ms) == (None, None, None, None, -1)
+        and member.classic is None
+        and request.instance_id in (None, member.instance_id)
+        and (context.client_id, f"/{context.client_host}") == (member.client_id, member.client_host)
+    ):
+        return member  # most heartbeats
     return member._replace(
         instance_id=member.instance_id if request.instance_id is None else request.instance_id,
         rack_id=member.rack_id if request.rack_id is None else request.rack_id,

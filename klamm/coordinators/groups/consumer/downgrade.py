@@ -37,12 +37,11 @@ class Downgrade:
     def is_due(self, group: ConsumerGroup, without: Collection[ConsumerMember], joining: int = 0) -> bool:
         """Whether the group can be classic `without` some members. `joining`: new ones with the classic protocol."""
         gone = {member.member_id for member in without}
-        rest = [member for member in group.members.values() if member.member_id not in gone]
-        count = len(rest) + joining
+        count = len(group.members) - sum(member_id in group.members for member_id in gone) + joining
         return (
             self._settings.consumer.allows_downgrade
             and 0 < count <= self._settings.max_size
-            and all(member.classic is not None for member in rest)
+            and all(member.classic is not None or member.member_id in gone for member in group.members.values())
         )
 
     def convert(

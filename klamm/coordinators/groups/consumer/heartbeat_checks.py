@@ -53,5 +53,6 @@ def check_size(group: ConsumerGroup, member_id: str, instance_id: str | None, si
 
 def check_epoch(member: ConsumerMember, request: ConsumerGroupHeartbeatRequest) -> None:
     """Raises FENCED_MEMBER_EPOCH."""
-    has_lost_response = owns_only(request.topic_partitions, member.assigned)
-    member_checks.check_epoch("consumer", member, request.member_epoch, has_lost_response)
+    if request.member_epoch != member.epoch:
+        has_lost_response = owns_only(request.topic_partitions, member.assigned)
+        member_checks.check_epoch("consumer", member, request.member_epoch, has_lost_response)

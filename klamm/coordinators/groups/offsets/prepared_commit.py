@@ -1,10 +1,11 @@
-"""Builds the records and the response of an OffsetCommit in steps, before the command runs.
+"""Builds the records and the response of an OffsetCommit before the command runs, those of a large one in steps.
 
 A commit is one step, as it is atomic. It should take little time, however many offsets it has.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from klamm.coordinators.groups.group_records import offset_record
@@ -12,9 +13,9 @@ from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import errors
 from klamm.kproto.group_records import OffsetCommitValue
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
-from klamm.runtime.steps import Work
-from klamm.tuples import NamedTuple
+from klamm.runtime.steps import Work, in_parts
 
+_Topic = OffsetCommitRequest.OffsetCommitRequestTopic
 CommitTopic = OffsetCommitResponse.OffsetCommitResponseTopic
 CommitPartition = CommitTopic.OffsetCommitResponsePartition
 
@@ -23,50 +24,70 @@ _NO_RETENTION: Final = -1
 _INT64_MAX: Final = (1 << 63) - 1
 
 
-class PreparedCommit(NamedTuple):
-    """`response` is the one for a commit that the group accepts."""
+class PreparedCommit:
+    """The topics of the request must have their names, and their ids if these are known.
 
-    records: list[CoordinatorRecord]
-    response: OffsetCommitResponse
+    `response` is the one for a commit that the group accepts.
+    """
+
+    __slots__ = ("_bytes_max", "_now_ms", "_request", "records", "response")
+
+    def __init__(self, request: OffsetCommitRequest, now_ms: int, metadata_bytes_max: int) -> None:
+        self._request, self._now_ms, self._bytes_max = request, now_ms, metadata_bytes_max
+        self.records: list[CoordinatorRecord] = []
+
+    def at_once(self) -> PreparedCommit:
+        topics = []
+        for topic in self._request.topics:
+            rows = self._add(topic, topic.partitions)
+            topics.append(CommitTopic(name=topic.name, topic_id=topic.topic_id, partitions=rows))
+        self.response = OffsetCommitResponse(topics=topics)
+        return self
+
+    def in_steps(self) -> Work[PreparedCommit]:
+        """Also encodes the records."""
+        topics, count = [], 0
+        for topic in self._request.topics:
+            rows: list[CommitPartition] = []
+            for part in in_parts(topic.partitions, PARTITIONS_PER_STEP):
+                first = len(self.records)
+                rows += self._add(topic, part)
+                self.records[first:] = [record.encoded() for record in self.records[first:]]
+                count += len(part)
+                if count >= PARTITIONS_PER_STEP:
+                    count = 0
+                    yield
+            topics.append(CommitTopic(name=topic.name, topic_id=topic.topic_id, partitions=rows))
+        self.response = OffsetCommitResponse(topics=topics)
+        return self
+
+    def _add(self, topic: _Topic, partitions: Iterable[_Topic.OffsetCommitRequestPartition]) -> list[CommitPartition]:
+        """Add the records of partitions; returns their rows of the response."""
+        request, now_ms = self._request, self._now_ms
+        retention_ms = request.retention_time_ms
+        expires_ms = -1 if retention_ms == _NO_RETENTION else min(now_ms + retention_ms, _INT64_MAX)
+        rows = []
+        for partition in partitions:
+            index, metadata = partition.partition_index, partition.committed_metadata or ""
+            if (len(metadata) if metadata.isascii() else _utf16_length(metadata)) > self._bytes_max:
+                rows.append(CommitPartition(partition_index=index, error_code=errors.OFFSET_METADATA_TOO_LARGE))
+                continue
+            value = OffsetCommitValue(
+                offset=partition.committed_offset,
+                leader_epoch=partition.committed_leader_epoch,
+                metadata=metadata,
+                commit_timestamp=now_ms,
+                expire_timestamp=expires_ms,
+                topic_id=topic.topic_id,
+            )
+            self.records.append(offset_record(request.group_id, topic.name, index, value))
+            rows.append(CommitPartition(partition_index=index, error_code=errors.NONE))
+        return rows
 
 
 def _utf16_length(text: str) -> int:
     """The length in Java, which is what offset.metadata.max.bytes really limits."""
-    return len(text) + sum(c > "\uffff" for c in text)
-
-
-def prepare(request: OffsetCommitRequest, now_ms: int, metadata_bytes_max: int) -> Work[PreparedCommit]:
-    """The topics of the request must have their names, and their ids if these are known."""
-    retention_ms = request.retention_time_ms
-    expires_ms = -1 if retention_ms == _NO_RETENTION else min(now_ms + retention_ms, _INT64_MAX)
-    records: list[CoordinatorRecord] = []
-    topics: list[CommitTopic] = []
-    count = 0
-    for topic in request.topics:
-        partitions = []
-        is_large = len(request.topics) + len(topic.partitions) > PARTITIONS_PER_STEP  # else the command encodes them
-        for partition in topic.partitions:
-            index, metadata = partition.partition_index, partition.committed_metadata or ""
-            code = errors.NONE
-            if _utf16_length(metadata) > metadata_bytes_max:
-                code = errors.OFFSET_METADATA_TOO_LARGE
-            else:
-                value = OffsetCommitValue(
-                    offset=partition.committed_offset,
-                    leader_epoch=partition.committed_leader_epoch,
-                    metadata=metadata,
-                    commit_timestamp=now_ms,
-                    expire_timestamp=expires_ms,
-                    topic_id=topic.topic_id,
-                )
-                record = offset_record(request.group_id, topic.name, index, value)
-                records.append(record.encoded() if is_large else record)
-            partitions.append(CommitPartition(partition_index=index, error_code=code))
-            count += 1
-            if count % PARTITIONS_PER_STEP == 0:
-                yield
-        topics.append(CommitTopic(name=topic.name, topic_id=topic.topic_id, partitions=partitions))
-    return PreparedCommit(records, OffsetCommitResponse(topics=topics))
+    return len(text.encode("utf-16-le", "surrogatepass")) // 2
 
 
 def commit_error(request: OffsetCommitRequest, code: int) -> OffsetCommitResponse:

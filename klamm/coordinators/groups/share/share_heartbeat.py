@@ -141,7 +141,7 @@ class ShareHeartbeat:
             changes.records.append(records.member_record(group.group_id, updated))
         times = self._times_of(group.group_id)
         epoch = self._update_epoch(changes, group, member, updated)
-        placed = self._place(changes, group, updated, epoch, times.assignment_interval_ms)
+        placed = self._place(changes, group, updated, epoch, times)
         self.sessions.set_session(changes, group.group_id, member_id, times.session_timeout_ms)
         response = ShareGroupHeartbeatResponse(
             error_code=errors.NONE,
@@ -194,11 +194,11 @@ class ShareHeartbeat:
         return epoch
 
     def _place(
-        self, changes: Changes, group: ShareGroup, member: ShareMember, epoch: int, interval_ms: int
+        self, changes: Changes, group: ShareGroup, member: ShareMember, epoch: int, times: GroupTimes
     ) -> ShareMember:
         """The member with its target, which is a new one if the group may have new ones."""
         target_epoch, target, now_ms = group.target_epoch, group.targets.get(member.member_id), self._clock.time_ms()
-        if group.may_assign(epoch, now_ms, interval_ms):
+        if group.may_assign(epoch, now_ms, times):
             target_epoch, targets = epoch, self._targets(group, member)
             for member_id, new in targets.items():
                 if new != group.targets.get(member_id):

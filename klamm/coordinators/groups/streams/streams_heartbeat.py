@@ -153,7 +153,7 @@ class StreamsHeartbeat:
         target = Target(group.target_epoch, group.target_of(updated))
         if group_id in self._delayed:
             target, delay = Target(group.target_epoch, NO_TASKS), "initial rebalance delay"
-        elif group.may_assign(epoch, self._clock.time_ms(), times.assignment_interval_ms):
+        elif group.may_assign(epoch, self._clock.time_ms(), times):
             target = Target(epoch, self._assign(changes, group, application, epoch, updated)[updated.member_id])
         elif epoch > group.target_epoch:
             delay = "assignment interval"
