@@ -87,6 +87,7 @@ soak-seeds: $(STAMP)
 	for name in raft replication; do $(BIN)/python -m tests.sim.$$name --seeds 2000 --from $(SEED) || exit; done
 	for name in nodes transactions groups shares registrations; do \
 		$(BIN)/python -m tests.sim.$$name --seeds 50 --from $(SEED) || exit; done
+	$(BIN)/python -m tests.sim.shortcut --seeds 1000 --from $(SEED) --sanitize
 	$(BIN)/python -m tests.sim.controls --seeds 1000 --from $(SEED)
 	$(BIN)/python -m tests.sim.nodes --seeds 50 --from $(SEED) --busy --snapshots
 	$(BIN)/python -m compat.differential.sequences --count 100 --seed $(SEED)

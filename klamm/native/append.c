@@ -35,7 +35,8 @@ static int check_producer(Append *append, PyObject *log) {
 static int check_segment(Append *append, PyObject *segment, PyObject *config) {
     append->position = NUMBER(segment, size);
     if (append->position <= 0 || GET(segment, _file) == Py_None || GET(segment, _max_timestamp) == Py_None ||
-        GET(segment, rolling_timestamp) == Py_None || GET(segment, _offset_index) == Py_None)
+        GET(segment, rolling_timestamp) == Py_None || GET(segment, _offset_index) == Py_None ||
+        GET(segment, _time_index) == Py_None)
         return 0;
     int64_t first_ms = NUMBER(segment, rolling_timestamp), due_ms;
     return first_ms >= 0 && GET(segment, is_index_full) == Py_False &&
@@ -147,21 +148,45 @@ static void count_in_producer(const Append *append, PyObject *producers, PyObjec
     Py_XDECREF(next);
 }
 
-/* As `LogSegment.append`, which is called if the batch gets an index entry. */
+/* As `IndexEntries._append`. Returns the number of entries. */
+static Py_ssize_t add_entry(PyObject *index, int64_t key, int64_t value) {
+    PyObject *arrays[] = {GET(index, _keys), GET(index, _values)};
+    Py_ssize_t count = PyObject_Size(arrays[0]);
+    if (GET(index, _dirty_from) == Py_None)
+        SET_NUMBER(index, _dirty_from, count);
+    for (int i = 0; i < 2 && !PyErr_Occurred(); i++) {
+        PyObject *number = PyLong_FromLongLong(i ? value : key);
+        has_returned(number ? PyObject_CallMethodObjArgs(arrays[i], NAME(append), number, NULL) : NULL);
+        Py_XDECREF(number);
+    }
+    return count + 1;
+}
+
+/* As `LogSegment._index`. */
+static void count_in_indexes(const Append *append, PyObject *segment) {
+    PyObject *times = GET(segment, _time_index);
+    int64_t base_offset = NUMBER(segment, base_offset), bytes_max = NUMBER(segment, index_bytes_max);
+    Py_ssize_t offsets = add_entry(GET(segment, _offset_index), append->last_offset - base_offset, append->position);
+    Py_ssize_t count = PyObject_Size(GET(times, _keys));
+    int64_t last_ms = count > 0 ? number_of(PySequence_GetItem(GET(times, _keys), count - 1)) : -1;
+    if (NUMBER(segment, _max_timestamp) > last_ms)
+        count = add_entry(times, NUMBER(segment, _max_timestamp), NUMBER(segment, max_timestamp_offset) - base_offset);
+    SET(segment, is_index_full, offsets >= bytes_max / 8 || count >= bytes_max / 12 - 1 ? Py_True : Py_False);
+}
+
+/* As `LogSegment.append`. */
 static void count_in_segment(const Append *append, PyObject *segment) {
     int64_t unindexed = NUMBER(segment, bytes_since_index_entry);
-    if (unindexed > NUMBER(segment, index_interval_bytes)) {
-        long long size = append->size, last_offset = append->last_offset, max_timestamp = append->max_timestamp;
-        if (!has_returned(PyObject_CallMethod(segment, "append", "LLL", size, last_offset, max_timestamp)))
-            return;
-    } else {
-        if (append->max_timestamp > NUMBER(segment, _max_timestamp)) {
-            SET_NUMBER(segment, _max_timestamp, append->max_timestamp);
-            SET_NUMBER(segment, max_timestamp_offset, append->last_offset);
-        }
-        SET_NUMBER(segment, bytes_since_index_entry, unindexed + append->size);
-        SET_NUMBER(segment, size, append->position + append->size);
+    if (append->max_timestamp > NUMBER(segment, _max_timestamp)) {
+        SET_NUMBER(segment, _max_timestamp, append->max_timestamp);
+        SET_NUMBER(segment, max_timestamp_offset, append->last_offset);
     }
+    if (unindexed > NUMBER(segment, index_interval_bytes)) {
+        count_in_indexes(append, segment);
+        unindexed = 0;
+    }
+    SET_NUMBER(segment, bytes_since_index_entry, unindexed + append->size);
+    SET_NUMBER(segment, size, append->position + append->size);
     SET(segment, written_size, GET(segment, size));
 }
 

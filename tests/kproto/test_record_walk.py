@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import json
+import random
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -12,6 +13,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+import klamm.native
 from klamm.kproto import record_walk, records
 from klamm.kproto.record_encoding import Record, decode_records, encode_records
 from klamm.kproto.record_walk import (
@@ -194,3 +196,12 @@ def test_what_is_sound_can_be_read(arguments: tuple[Any, ...]) -> None:
 def test_a_walk_begins_within_the_data(position: int) -> None:
     with pytest.raises(ValueError, match="outside"):
         native()(b"1234", position, 0, 1, 0, *ANY, False, True)
+
+
+def test_the_native_checksum_is_that_of_the_library() -> None:
+    native()
+    usual, data = pytest.importorskip("crc32c").crc32c, random.Random(1).randbytes(80_000)
+    for size in (*range(20), 3071, 3072, 3073, 6144, 9999, 79_000):
+        for begin, value in ((0, 0), (3, 0xDEADBEEF)):
+            part = memoryview(data)[begin : begin + size]
+            assert klamm.native.c.crc32c(part, value) == usual(part, value), size

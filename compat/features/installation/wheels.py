@@ -20,14 +20,16 @@ from compat.harness.kafka_jars import ROOT
 _LOAD: Final = """
 import os
 from klamm.kproto import record_walk
-from klamm.native import _record_walk
+from klamm.kproto import crc32c_fallback
+from klamm.native import _native
 from klamm.kproto.record_encoding import Record, encode_records
 
-assert record_walk.is_native and _record_walk.__file__.startswith(os.getcwd()), _record_walk
+assert record_walk.is_native and _native.__file__.startswith(os.getcwd()), _native
 data = encode_records([Record(index, 1 << 40 | index, b"key", bytes(index)) for index in range(400)], 0, 0)
 for end in (len(data), len(data) - 1, 1000, 0):
     arguments = (data[:end], 0, 0, 400, 0, 0, 1 << 62, True, True)
     assert record_walk.walk(*arguments) == record_walk.walk_in_python(*arguments), end
+    assert _native.crc32c(data[:end]) == crc32c_fallback.crc32c(data[:end]), end
 """
 
 
@@ -62,24 +64,19 @@ def native_wheel(platform: Platform, interpreter: Python, folder: Path) -> Path:
 
 
 def _compile(platform: Platform, include: Path, work: Path) -> Path:
-    """The module needs no C library. Linked without one, it runs with any version of glibc and any C runtime."""
-    module = work / ("_record_walk.pyd" if platform.system == WINDOWS else Path(hatch_build.EXTENSION).name)
-    compiler = (
-        "cc",
-        "-target",
-        platform.zig_name,
-        *hatch_build.OPTIONS,
-        f"-I{include}",
-        f"{ROOT}/{hatch_build.SOURCE}",
-    )
+    """Linked without a C library, the module runs with any version of glibc and any C runtime."""
+    module = work / ("_native.pyd" if platform.system == WINDOWS else Path(hatch_build.EXTENSION).name)
+    compiler = ("cc", "-target", platform.zig_name, *hatch_build.OPTIONS, f"-I{include}")
     if platform.system == MACOS:
-        zig(*compiler, "-s", "-shared", "-undefined", "dynamic_lookup", "-o", module)
+        zig(*compiler, *hatch_build.SOURCES, "-s", "-shared", "-undefined", "dynamic_lookup", "-o", module)
         return module
-    zig(*compiler, "-c", "-o", work / "module.o")
+    objects = [work / f"{source.stem}.o" for source in hatch_build.SOURCES]
+    for source, compiled in zip(hatch_build.SOURCES, objects, strict=True):
+        zig(*compiler, source, "-c", "-o", compiled)
     if platform.system == WINDOWS:
-        zig("lld-link", "-dll", "-noentry", work / "module.o", include.parent / "libs/python3.lib", f"-out:{module}")
+        zig("lld-link", "-dll", "-noentry", *objects, include.parent / "libs/python3.lib", f"-out:{module}")
     else:
-        zig("ld.lld", "-shared", "-s", work / "module.o", "-o", module)
+        zig("ld.lld", "-shared", "-s", *objects, "-o", module)
     return module
 
 

@@ -168,17 +168,14 @@ class Connection(Stream):
         frames = self._frames
         error: Exception | None
         try:
-            if (
-                self.shortcut is None
-                or self._slots
-                or self._postponed
-                or frames.is_large
-                or (nbytes > _SHORT_READ_BYTES and self._hooks.is_turn_over())
-            ):
+            if self.shortcut is None or self._slots or self._postponed or frames.is_large:
                 received = frames.received(nbytes)
             else:
                 end = frames.join(nbytes) if frames.tail else nbytes
                 served = native.c.serve_produce(self.shortcut, self._scratch, end, self._out)
+                if served and nbytes > _SHORT_READ_BYTES and self._hooks.is_turn_over():
+                    self.pause(_ORDER)  # or the event loop would go on reading this connection
+                    self._serve_later()
                 if served < 0:
                     return
                 received = frames.split(served, end)

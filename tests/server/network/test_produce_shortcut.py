@@ -18,6 +18,7 @@ from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest
 from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.kproto.records import Record, build_batch
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
+from klamm.server.network import listener
 from tests.counting import Meter
 from tests.server.read_events import Peer, plain_node
 from tests.server.security.test_revoked_rights import RULES, topic_for_alice
@@ -97,6 +98,22 @@ async def test_a_sasl_session_ends_for_a_producer_too(monkeypatch) -> None:
         monkeypatch.setattr(node.clock, "monotonic_ms", lambda: monotonic_ms() + 61_000)
         with pytest.raises(KafkaError):
             await client.ask(produce)
+
+
+async def test_a_long_pipeline_leaves_time_for_others(monkeypatch) -> None:
+    async with plain_node(None) as served:
+        await served.create("t")
+        peer, events = Peer(served), []
+        peer.pause_reading, peer.resume_reading = lambda: events.append("pause"), lambda: events.append("resume")
+        for _ in range(2):
+            await peer.ask(request(served), 9)
+        monkeypatch.setattr(listener, "MS_PER_TURN", 0)
+        peer.send(peer.frame(request(served), 9) * 100)
+        assert events == ["pause"]
+        async with asyncio.timeout(30):
+            while events == ["pause"]:
+                await asyncio.sleep(0)
+        assert served.node.broker.replicas.get("t", 0).high_watermark == 102
 
 
 async def test_a_client_that_does_not_read_gets_its_responses_in_order(tmp_path) -> None:
