@@ -35,7 +35,7 @@ static int has_instruction(void) {
 
 static int uses_instruction;
 static uint32_t of_byte[256];
-static uint32_t after_lane[32]; /* what each bit of a checksum becomes after LANE_BYTES zeros */
+static uint32_t after_lane[4][256]; /* what each byte of a checksum becomes after LANE_BYTES zeros */
 
 static inline uint64_t add_word(uint64_t crc, const uint8_t *at) {
     uint64_t word;
@@ -48,14 +48,13 @@ static inline uint32_t add_byte(uint32_t crc, uint8_t byte) {
     return of_byte[(crc ^ byte) & 255] ^ (crc >> 8);
 }
 
-static uint32_t skip_lane(uint32_t crc) {
-    uint32_t moved = 0;
-    for (int bit = 0; bit < 32; bit++)
-        moved ^= after_lane[bit] & -(crc >> bit & 1);
-    return moved;
+static inline uint32_t skip_lane(uint32_t crc) {
+    return after_lane[0][crc & 255] ^ after_lane[1][crc >> 8 & 255] ^ after_lane[2][crc >> 16 & 255] ^ after_lane[3][crc >> 24];
 }
 
 int prepare_crc32c(void) {
+    if (of_byte[1]) /* the module is imported again */
+        return uses_instruction;
     for (uint32_t byte = 0; byte < 256; byte++) {
         uint32_t crc = byte;
         for (int bit = 0; bit < 8; bit++)
@@ -63,9 +62,11 @@ int prepare_crc32c(void) {
         of_byte[byte] = crc;
     }
     for (int bit = 0; bit < 32; bit++) {
-        after_lane[bit] = 1u << bit;
+        uint32_t moved = 1u << bit;
         for (int i = 0; i < LANE_BYTES; i++)
-            after_lane[bit] = add_byte(after_lane[bit], 0);
+            moved = add_byte(moved, 0);
+        for (int byte = 0; byte < 256; byte++)
+            after_lane[bit / 8][byte] ^= byte >> bit % 8 & 1 ? moved : 0;
     }
     uses_instruction = has_instruction();
     return uses_instruction;
