@@ -13,24 +13,25 @@ from typing import Any
 
 import pytest
 
+from klamm import native
 from tests.counting import Meter
 from tests.server.hot_requests import Scenarios
 from tests.server.read_events import plain_node
 
 BOUNDS = {
-    ("fetch", 4): 1900,
-    ("fetch", 17): 1900,
-    ("fetch", 17, 12): 10000,
-    ("session_fetch", 17, 12): 3050,
-    ("long_poll", 16): 4000,
-    ("heartbeat", 4): 1100,
-    ("consumer_heartbeat", 1): 2400,
-    ("commit", 2): 3050,
-    ("commit", 9): 3100,
-    ("commit", 9, 12): 10600,
-    ("rebalance", 9, 5, 10): 56000,
+    ("fetch", 4): (1050, 1900),
+    ("fetch", 17): (1050, 1900),
+    ("fetch", 17, 12): (2350, 10050),
+    ("session_fetch", 17, 12): (1100, 3150),
+    ("long_poll", 16): (2000, 4450),
+    ("heartbeat", 4): (1100, 1100),
+    ("consumer_heartbeat", 1): (2400, 2400),
+    ("commit", 2): (2500, 3050),
+    ("commit", 9): (2500, 3100),
+    ("commit", 9, 12): (10000, 10600),
+    ("rebalance", 9, 5, 10): (45700, 46300),
 }
-"""The scenario with its arguments: versions, and the number of partitions or members."""
+"""The scenario, its versions, and the number of partitions or members -> with native code and without."""
 GROWING = [("fetch", 17), ("session_fetch", 17), ("long_poll", 16), ("commit", 9), ("rebalance", 9, 5)]
 
 
@@ -52,7 +53,7 @@ async def costs(data_dir: Path | None, rounds: int, scenarios: Any) -> dict[Any,
 @pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="the bounds are counted with Python 3.11")
 def test_hot_requests_stay_cheap(tmp_path: Path) -> None:
     counts = asyncio.run(costs(tmp_path / "data", 3, BOUNDS))
-    assert {scenario: count for scenario, count in counts.items() if count > BOUNDS[scenario]} == {}
+    assert {scenario: count for scenario, count in counts.items() if count > BOUNDS[scenario][not native.IS_ON]} == {}
 
 
 def test_ten_times_the_size_costs_at_most_twelve_times_as_much() -> None:
