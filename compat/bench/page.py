@@ -82,8 +82,9 @@ that compute all the time. A figure in **bold** misses its goal. [The method](#m
 _CLIENTS: Final = """\
 ## What clients send
 
-Each client has its default settings, but for those in its name. It sends a JSON record of 300 bytes and waits for the
-acknowledgement; with 12 partitions, one record to each. The figures are the broker's CPU time for one such step.
+Each client has its default settings, except those in its name. It sends a JSON record of about 300 bytes to a given
+partition and waits for the acknowledgement, with a flush if the library would linger; with 12 partitions, it sends one
+record to each. The figures are the broker's CPU time for one such step. A proxy has recorded the form of the requests.
 """
 _METHOD: Final = """\
 ## Method
