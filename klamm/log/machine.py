@@ -148,17 +148,19 @@ class Driver(Generic[Rec]):
         applied: Callable[[], None] | None = None,
         timeout_ms: float | None = None,
         timer_clock: Clock | None = None,
+        client_code: Callable[[int], int] = lambda code: code,
     ) -> None:
         """`end_offset`: the next offset after the records replayed into `machine`, if that is past the high watermark.
 
         `applied` is called when the records of a batch have been applied. `clock` is real time, for `timeout_ms`;
-        `timer_clock` is that of the machine's timers, if it is another one.
+        `timer_clock` is that of the machine's timers, if it is another one. `client_code` returns the error code that
+        `failed` gets for one of the driver.
         """
         self._machine, self._log, self._clock, self._applied = machine, log, clock, applied
         self._end = log.high_watermark if end_offset is None else end_offset
         self._known_committed = -1
         """`_end` when the high watermark was last seen to cover it."""
-        self._timeout_ms = timeout_ms
+        self._timeout_ms, self._client_code = timeout_ms, client_code
         self._parked: deque[_Parked] = deque()
         self._expired = 0
         """How many at the front of `_parked` have timed out."""
@@ -246,7 +248,10 @@ class Driver(Generic[Rec]):
         is_nested, self._busy = self._busy, True
         try:
             decision = command()
-            self._carry_out(decision)
+            if decision.records or decision.timers or decision.settled:
+                self._carry_out(decision)
+            elif decision.lasting_timers:  # all that heartbeats have
+                self._set_all(decision.lasting_timers)
         finally:
             self._busy = is_nested
             if self._parked or self._resolved:
@@ -337,7 +342,7 @@ class Driver(Generic[Rec]):
 
     def _fail(self, parked: _Parked, code: int) -> None:
         if parked.reply is not None:
-            result = KafkaError(code) if parked.failed is None else parked.failed(code)
+            result = KafkaError(code) if parked.failed is None else parked.failed(self._client_code(code))
             self._resolved.append((parked.reply, result))
 
     # Timers

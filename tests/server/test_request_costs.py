@@ -6,6 +6,7 @@ A bound is a little above the count. Lower it with a gain; raise it only for wor
 from __future__ import annotations
 
 import asyncio
+import logging
 import sys
 from contextlib import nullcontext
 from pathlib import Path
@@ -24,6 +25,7 @@ BOUNDS = {
     ("fetch", 17, 12): (2350, 10050),
     ("session_fetch", 17, 12): (1100, 3150),
     ("long_poll", 16): (2000, 4450),
+    ("long_poll", 17, 12, True): (2700, 7450),
     ("heartbeat", 4): (1100, 1100),
     ("consumer_heartbeat", 1): (2400, 2400),
     ("commit", 2): (2500, 3050),
@@ -51,12 +53,13 @@ async def costs(data_dir: Path | None, rounds: int, scenarios: Any) -> dict[Any,
 
 
 @pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="the bounds are counted with Python 3.11")
-def test_hot_requests_stay_cheap(tmp_path: Path) -> None:
+def test_hot_requests_stay_cheap(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.WARNING, "klamm")
     counts = asyncio.run(costs(tmp_path / "data", 3, BOUNDS))
     assert {scenario: count for scenario, count in counts.items() if count > BOUNDS[scenario][not native.IS_ON]} == {}
 
 
 def test_ten_times_the_size_costs_at_most_twelve_times_as_much() -> None:
     """Each request is served in one step, so that no periodic work of the node is counted."""
-    counts = asyncio.run(costs(None, 1, [(*scenario, size) for scenario in GROWING for size in (12, 120)]))
+    counts = asyncio.run(costs(None, 2, [(*scenario, size) for scenario in GROWING for size in (12, 120)]))
     assert [scenario for scenario in GROWING if counts[*scenario, 120] > 12 * counts[*scenario, 12]] == [], counts

@@ -173,6 +173,7 @@ class CoordinatorRuntime(Generic[S]):
             end_offset,
             timeout_ms=settings.commit_timeout_ms,
             timer_clock=self._kafka_clock,
+            client_code=coordinator_error,
         )
         led.active, led.state = Active(shard, driver, end_offset, self._clock.monotonic_ms()), ShardState.ACTIVE
         if led.failures:
@@ -271,7 +272,7 @@ class CoordinatorRuntime(Generic[S]):
         """The same on the shard of a partition."""
         try:
             active = self._active(index)
-            return active.driver.execute(partial(command, active.shard), lambda code: failed(coordinator_error(code)))
+            return active.driver.execute(partial(command, active.shard), failed)
         except KafkaError as error:
             return failed(error.code)
 
