@@ -201,6 +201,14 @@ def test_options_come_before_or_after_the_commands(running, monkeypatch, line):
     assert "t" in [topic["name"] for topic in json.loads(done.out)]
 
 
+def test_help_fits_the_terminal(monkeypatch):
+    usages = {}
+    for columns in (80, 200):
+        monkeypatch.setenv("COLUMNS", str(columns))
+        usages[columns] = klamm("start", "--help").out.splitlines()[0]
+    assert len(usages[80]) <= 80 < len(usages[200]) <= 200
+
+
 def test_help_tools_and_other_names(cluster):
     done = klamm()
     assert (done.status, all(name in done.out for name in (*COMMANDS, "kafka-topics", "kafka-acls"))) == (0, True)
