@@ -22,7 +22,7 @@ import subprocess
 import sys
 import tempfile
 from collections import Counter
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock
@@ -278,12 +278,7 @@ class Run:
         data = self.usually(data, *self.sent[-4:] or [data])
         self.sent.append(data)
         cut = self.random.choice([0, 0, self.random.randrange(len(data))])
-        for side in self.sides:
-            if side.clients[at].is_closed:
-                side.clients.append(side.clients[at])
-                side.clients[at] = Client(side)
-            side.send(at, data[:cut])
-            side.send(at, data[cut:])
+        self.send(at, data[:cut], data[cut:])
 
     def fetch(self) -> None:
         """One of the two consumers continues where its last response has ended, unless it still waits for that."""
@@ -314,9 +309,7 @@ class Run:
             session_epoch=consumer.epoch,
             topics=topics,
         )
-        data = self.frame(1, consumer.version, request)
-        for side in self.sides:
-            side.send(at, data)
+        self.send(at, self.frame(1, consumer.version, request))
 
     def configure(self) -> None:
         name = self.random.choice(list(SETTINGS))
@@ -378,34 +371,51 @@ class Run:
         with mock.patch.object(MemoryFile, method, side_effect=OSError(errno.EIO, "the disk has failed")):
             request()
 
-    async def run(self, steps: int, folder: str | None) -> None:
+    @asynccontextmanager
+    async def started(self, folder: str | None = None):
+        """At its end the files are compared."""
         for side in self.sides:
             await side.start(folder and f"{folder}/{side.is_native}")
         try:
-            kinds = {self.produce: 40, self.fetch: 50, self.append_own: 3, self.configure: 2, self.use_transaction: 2}
-            kinds |= {self.change_leader: 0.7, self.delete_records: 0.5}
+            yield self
+        finally:
+            for side in reversed(self.sides):
+                await side.lab.stop()
+        assert self.sides[0].files() == self.sides[1].files()
+
+    def send(self, at: int, *parts: bytes) -> None:
+        """Each part is a read event. A producer whose connection is closed gets a new one."""
+        for side in self.sides:
+            if side.clients[at].is_closed:
+                side.clients.append(side.clients[at])
+                side.clients[at] = Client(side)
+            for part in parts:
+                side.send(at, part)
+
+    async def compare(self, *what) -> None:
+        """Once the brokers have done what they can."""
+        for _ in range(100):
+            await asyncio.sleep(0)
+            for side in self.sides:
+                for at in range(4):
+                    side.send(at, b"")
+            is_paused = any(each.is_paused and not each.is_closed for side in self.sides for each in side.clients[:4])
+            if not is_paused and all(side.broker.broker.runtime.steps.is_idle for side in self.sides):
+                break
+        ours, theirs = (side.state() for side in self.sides)
+        different = {key: (ours.get(key), theirs.get(key)) for key in ours | theirs if ours.get(key) != theirs.get(key)}
+        assert not different, (*what, different)
+
+    async def run(self, steps: int, folder: str | None) -> None:
+        kinds = {self.produce: 40, self.fetch: 50, self.append_own: 3, self.configure: 2, self.use_transaction: 2}
+        kinds |= {self.change_leader: 0.7, self.delete_records: 0.5}
+        async with self.started(folder):
             for step in range(steps):
                 (kind,) = self.random.choices(list(kinds), list(kinds.values()))
                 if step == steps - 3 and not self.random.randrange(4):
                     kind = self.fail_disk
                 kind()
-                for _ in range(100):
-                    await asyncio.sleep(0)
-                    clients = [client for side in self.sides for client in side.clients]
-                    for side in self.sides:
-                        for at in range(4):
-                            side.send(at, b"")
-                    if all(side.broker.broker.runtime.steps.is_idle for side in self.sides) and not any(
-                        client.is_paused and not client.is_closed for client in clients
-                    ):
-                        break
-                ours, theirs = (side.state() for side in self.sides)
-                different = {key: (ours.get(key), theirs.get(key)) for key in ours | theirs}
-                assert ours == theirs, (step, kind.__name__, {k: v for k, v in different.items() if v[0] != v[1]})
-        finally:
-            for side in reversed(self.sides):
-                await side.lab.stop()
-        assert self.sides[0].files() == self.sides[1].files()
+                await self.compare(step, kind.__name__)
 
 
 def run(seeds: range, steps: int = 150) -> Counter:

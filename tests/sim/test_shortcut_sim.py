@@ -1,15 +1,247 @@
-"""The native shortcut for Produce against Python. For more seeds: `python -m tests.sim.shortcut`."""
+"""Native code for Produce and Fetch against Python. For more seeds: `python -m tests.sim.shortcut`."""
 
 import os
 import sys
+from unittest import mock
 
 import pytest
 
 from klamm import native
+from klamm.kproto import metadata_records as m
+from klamm.kproto import records
+from klamm.kproto.messages.fetch import FetchRequest
+from klamm.kproto.messages.produce import ProduceRequest
+from klamm.log.partition import partition_log, validation
+from klamm.log.partition.record_checks import TakesLong
+from tests.server.replication.replication_lab import TOPIC, TOPIC_ID
 from tests.sim import shortcut
+from tests.sim.shortcut import NOW_MS
 
 SEED = int(os.environ.get("KLAMM_SIM_SEED", "0"))
 pytestmark = pytest.mark.skipif(not native.IS_ON, reason="klamm has no native part")
+
+
+class Warm(shortcut.Run):
+    """A producer and a consumer whose next requests native code would serve."""
+
+    def __init__(self) -> None:
+        super().__init__(0)
+        self.oddness, self.offset, self.session, self.held = 0, 0, {}, []
+
+    def partitions(self) -> list:
+        return [side.broker.replicas.get(TOPIC, 0) for side in self.sides]
+
+    def request(self, version=13, count=1, time_ms=NOW_MS, key=b"k", size=5, **more) -> bytes:
+        entry = self.sides[1].broker.log().producers.producers.get(7)
+        more = {"producer_id": 7, "producer_epoch": 0, "base_sequence": entry.last_sequence + 1 if entry else 0} | more
+        self.batch = records.build_batch([records.Record(n, time_ms, key, bytes(size)) for n in range(count)], **more)
+        row = ProduceRequest.TopicProduceData
+        topic = row(
+            name=TOPIC, topic_id=TOPIC_ID, partition_data=[row.PartitionProduceData(index=0, records=self.batch)]
+        )
+        return self.frame(0, version, ProduceRequest(acks=1, timeout_ms=10**6, topic_data=[topic]))
+
+    async def produce(self, at=2, **more) -> None:
+        self.send(at, self.request(**more))
+        await self.compare("produce", more)
+
+    async def fetch(self, is_committed=False, max_bytes=1 << 20, **more) -> None:
+        """From where the last one has ended."""
+        row, asked = FetchRequest.FetchTopic, {"fetch_offset": self.offset, "partition_max_bytes": 1 << 20} | more
+        topics = [row(topic_id=TOPIC_ID, partitions=[row.FetchPartition(partition=0, **asked)])]
+        request = FetchRequest(
+            max_wait_ms=0, min_bytes=1, max_bytes=max_bytes, isolation_level=is_committed, topics=topics, **self.session
+        )
+        self.send(0, self.frame(1, 17, request))
+        await self.compare("fetch", more)
+        self.offset = self.sides[1].broker.log().high_watermark
+        if self.session:
+            (session_id,) = self.sides[1].broker.broker.fetch_sessions._sessions
+            self.session = {"session_id": session_id, "session_epoch": self.session["session_epoch"] + 1}
+
+    def configure(self, settings: dict) -> None:
+        rows = [m.ConfigRecord(resource_type=2, resource_name=TOPIC, name=n, value=str(v)) for n, v in settings.items()]
+        for side in self.sides:
+            side.lab.publish(*rows)
+
+    def change(self, **fields) -> None:
+        for side in self.sides:
+            side.lab.change(**fields)
+
+    def append_marker(self, producer_id: int, is_end: bool) -> None:
+        key, value = (records.control_key(records.CONTROL_ABORT), bytes(6)) if is_end else (b"k", b"v")
+        batch = records.build_batch(
+            [records.Record(0, NOW_MS, key, value)], producer_id=producer_id, producer_epoch=0,
+            base_sequence=-1 if is_end else 50, transactional=True, control=is_end,
+        )  # fmt: skip
+        for partition in self.partitions():
+            partition.log.producers.must_verify = False
+            partition.append(memoryview(bytearray(batch)), NOW_MS, 1, validation.COORDINATOR)
+
+    def hold(self, threads) -> mock._patch:
+        """The jobs of these threads wait until `release`."""
+        return mock.patch.object(threads, "submit", lambda _, *job, **lane: self.held.append(job))
+
+    async def release(self) -> None:
+        while self.held:
+            work, done, *_ = self.held.pop(0)
+            work()
+            done(None)
+        await self.compare("release")
+
+
+@pytest.fixture
+async def warm():
+    async with Warm().started() as run:
+        for _ in range(3):
+            await run.produce()
+            await run.fetch(is_committed=True)
+        yield run
+
+
+@pytest.mark.parametrize(("version", "codec"), [(7, 0), (13, 0), (9, 3)])
+async def test_each_byte_of_a_request_is_checked(warm, version, codec):
+    def ordinary() -> bytearray:
+        return bytearray(warm.request(version, count=2, compression=codec))
+
+    for at in range(6, len(ordinary())):
+        for flipped in (1, 128):
+            warm.send(2, ordinary())
+            frame = ordinary()
+            begin = frame.index(warm.batch)
+            frame[at] ^= flipped
+            if at >= begin + records.ATTRIBUTES_AT:
+                crc = records.crc32c(frame[begin + records.ATTRIBUTES_AT : begin + len(warm.batch)])
+                frame[begin + 17 : begin + 21] = crc.to_bytes(4)
+            warm.send(2, frame)
+            await warm.compare(at, flipped)
+
+
+@pytest.mark.parametrize(
+    ("settings", "batch"),
+    [
+        ({"cleanup.policy": "compact"}, {"key": None}),
+        ({"message.timestamp.before.max.ms": 10}, {"time_ms": NOW_MS - 11}),
+        ({"message.timestamp.after.max.ms": 10}, {"time_ms": NOW_MS + 11}),
+        ({"message.timestamp.type": "LogAppendTime"}, {}),
+        ({"max.message.bytes": 200}, {"size": 200}),
+        ({"segment.ms": 10}, {"time_ms": NOW_MS + 11}),
+        ({"internal.segment.bytes": 500}, {}),
+        ({"flush.messages": 2}, {}),
+        ({}, {"max_timestamp": NOW_MS + 1}),
+        ({}, {"producer_epoch": 1}),
+    ],
+)
+async def test_settings(warm, settings, batch):
+    warm.configure(settings)
+    for _ in range(6):
+        await warm.produce(**batch)
+        await warm.fetch()
+
+
+@pytest.mark.parametrize("is_later", [False, True])
+async def test_indexes_fill_up(warm, is_later):
+    size = len(warm.batch)
+    warm.configure({"index.interval.bytes": size, "segment.index.bytes": 48})
+    for partition in warm.partitions():
+        partition.log.roll()
+    for number in range(30):
+        await warm.produce(time_ms=NOW_MS + number * is_later)
+
+
+async def test_sequence_numbers_wrap(warm):
+    for sequence in (0x7FFFFFFA, 0x7FFFFFFD, 0, 3, 0x7FFFFFFD):
+        await warm.produce(producer_id=8, base_sequence=sequence, count=3)
+    await warm.produce(producer_id=8, base_sequence=0x7FFFFFFB, count=3)
+    for sequence in (0x7FFFFFFB, 0x7FFFFFFE, 1):
+        await warm.produce(producer_id=9, base_sequence=sequence, count=3)
+
+
+@pytest.mark.parametrize("producer_id", [7, 9])
+async def test_transactions(warm, producer_id):
+    for is_end in (False, True):
+        warm.append_marker(producer_id, is_end)
+        await warm.produce()
+        await warm.fetch(is_committed=True)
+
+
+async def test_a_write_is_under_way(warm):
+    with warm.hold(type(warm.sides[0].broker.writer)):
+        with mock.patch.object(partition_log, "LARGE_WRITE_BYTES", 0):
+            batch = records.build_batch([records.Record(0, NOW_MS, None, None)])
+            for partition in warm.partitions():
+                partition.append(memoryview(bytearray(batch)), NOW_MS)
+        await warm.produce()
+    await warm.release()
+
+
+async def test_a_sync_is_under_way(warm):
+    with warm.hold(type(warm.sides[0].broker.flusher)):
+        warm.configure({"flush.messages": 4})
+        await warm.produce(at=3)
+        warm.configure({"flush.messages": 1000})
+        await warm.produce()
+    await warm.release()
+
+
+async def test_a_check_is_under_way(warm):
+    with warm.hold(type(warm.sides[0].broker.writer)):
+        with mock.patch.object(partition_log, "is_ordinary", side_effect=TakesLong):
+            await warm.produce(at=3, producer_id=8)
+        await warm.produce()
+    await warm.release()
+
+
+@pytest.mark.parametrize("case", ["internal", "offline", "too large", "epoch", "follower"])
+async def test_a_partition_or_connection_changes(warm, case):
+    for side, partition in zip(warm.sides, warm.partitions(), strict=True):
+        if case == "internal":
+            partition.is_internal = True
+        elif case == "too large":
+            side.broker.listener.request_size_max = 300
+        elif case == "epoch":
+            partition.leader_epoch += 1
+    if case == "follower":
+        warm.change(replicas=[1, 2], isr=[1, 2], directories=[bytes(15) + b"\1"] * 2, leader=1)
+    for size in (5, 5, 300):
+        await warm.produce(at=3, size=size)
+        if case == "offline":
+            for partition in warm.partitions():
+                partition.log.log_dir.failure = OSError()
+        await warm.fetch()
+
+
+@pytest.mark.parametrize(
+    "asked", [{"partition_max_bytes": 100}, {"max_bytes": 100}, {"current_leader_epoch": 5}, {"last_fetched_epoch": 5}]
+)
+async def test_limits_and_epochs_of_a_fetch(warm, asked):
+    await warm.produce()
+    await warm.produce()
+    await warm.fetch(**asked)
+
+
+async def test_a_fetch_does_not_see_what_followers_lack(warm):
+    await warm.produce()
+    warm.change(replicas=[1, 2], isr=[1, 2], directories=[bytes(15) + b"\1"] * 2, leader=1)
+    await warm.produce()
+    await warm.fetch()
+
+
+async def test_a_session_learns_of_new_offsets_without_records(warm):
+    warm.session = {"session_id": 0, "session_epoch": 0}
+    await warm.fetch(is_committed=True)
+    warm.append_marker(9, is_end=False)
+    await warm.fetch(is_committed=True)
+    for partition in warm.partitions():
+        partition.delete_records(1)
+    await warm.fetch(is_committed=True, fetch_offset=3)
+
+
+async def test_a_fetch_of_deleted_records(warm):
+    await warm.produce(count=2)
+    for partition in warm.partitions():
+        partition.delete_records(4)
+    await warm.fetch()
 
 
 def test_both_give_the_same_responses_and_files():
