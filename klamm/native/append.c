@@ -230,8 +230,7 @@ PyObject *native_append_own(PyObject *Py_UNUSED(module), PyObject *const *argume
     Py_buffer batch;
     if (PyObject_GetBuffer(arguments[1], &batch, PyBUF_WRITABLE) < 0)
         return NULL;
-    Append append;
-    append.partition = arguments[0], append.batch = batch.buf, append.size = batch.len;
+    Append append = {.partition = arguments[0], .batch = batch.buf, .size = batch.len};
     int is_appended = RECORDS < batch.len && batch.len < GIL_BYTES && read_fixed(append.batch + PRODUCER_ID, 8) < 0 &&
                       !read_fixed(append.batch + BASE_OFFSET, 8) && read_fixed(append.batch + LAST_OFFSET_DELTA, 4) >= 0 &&
                       check_append(&append) && write_batch(&append, arguments[2]);

@@ -216,10 +216,12 @@ PyObject *native_fetch_small(PyObject *Py_UNUSED(module), PyObject *const *argum
     if (given != 7)
         return PyErr_Format(PyExc_TypeError, "fetch_small takes 7 arguments (%zd given)", given);
     PyObject *fetch = arguments[0], *response = NULL;
-    Reading reading;
-    reading.version = as_number(arguments[2]), reading.is_committed = as_number(arguments[3]) != 0;
-    reading.bytes_left = as_number(arguments[4]) < RECORDS_BYTES_MAX ? as_number(arguments[4]) : RECORDS_BYTES_MAX;
-    reading.is_incremental = GET(fetch, incremental) == Py_True, reading.count = reading.listed = 0;
+    Reading reading = {
+        .version = as_number(arguments[2]),
+        .bytes_left = as_number(arguments[4]) < RECORDS_BYTES_MAX ? as_number(arguments[4]) : RECORDS_BYTES_MAX,
+        .is_committed = as_number(arguments[3]) != 0,
+        .is_incremental = GET(fetch, incremental) == Py_True,
+    };
     Py_ssize_t count = PyDict_Size(GET(fetch, wants));
     if (!PyErr_Occurred() && (reading.rows = PyMem_Malloc((size_t)count * sizeof(Row)))) {
         response = respond(&reading, fetch, arguments[1], arguments[5] == Py_True, arguments[6]);

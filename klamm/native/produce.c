@@ -266,9 +266,7 @@ PyObject *native_serve_produce(PyObject *Py_UNUSED(module), PyObject *const *arg
         PyBuffer_Release(&data);
         return PyErr_Format(PyExc_MemoryError, "no room to serve %zd bytes", size);
     }
-    Serving serving;
-    serving.shortcut = arguments[0], serving.opened_bytes = serving.count = serving.has_woken = 0;
-    serving.appends = (void *)memory, serving.response = memory + appends_size;
+    Serving serving = {.shortcut = arguments[0], .appends = (void *)memory, .response = memory + appends_size};
     Reader frames = {data.buf, (uint8_t *)data.buf + size};
     serve_frames(&serving, &frames);
     Reader responses = {memory + appends_size, serving.response};

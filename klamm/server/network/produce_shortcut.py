@@ -31,7 +31,8 @@ class ProduceShortcut:
         self.now_ms = broker.kafka_clock.time_ms
         self.partitions = broker.replicas.led(by_id=header.version >= 13)
         self.size_max, self.fd = connection.request_size_max, connection.fd
-        self.unsent_bytes = None if connection.transport is None else connection.transport.get_write_buffer_size
+        if connection.transport is not None and self.fd >= 0:
+            self.unsent_bytes = connection.transport.get_write_buffer_size
         self.open_small, self.real_file = open_small, RealFile
 
     def is_undisturbed(self) -> bool:
