@@ -202,6 +202,9 @@ class Cluster(Controls):
         patched = _patched_by_greenlets()
         if self._process is None:
             is_crowded = SYSTEM.highest_descriptor_limit() < _SHARED_DESCRIPTORS_MIN
+            # cryptography keeps the class `datetime` that it meets first, and freezegun's would break later tests.
+            if self._spec.secure and getattr(sys.modules.get("freezegun.api"), "freeze_factories", None):
+                return True
             return testing.prefers_child or bool(patched) or fake_files.is_in_use() or is_crowded
         if self._process:
             return bool(patched) or fake_files.is_in_use()
