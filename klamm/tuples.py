@@ -42,6 +42,8 @@ class _Tuple(tuple[Any, ...]):
             raise TypeError(f"{type(self).__name__} has no field {', '.join(changes)}")
         return changed
 
+    __replace__ = _replace
+
     def _asdict(self) -> dict[str, Any]:
         return dict(zip(self._fields, self, strict=True))
 

@@ -125,6 +125,7 @@ async def test_each_byte_of_a_request_is_checked(warm, version, codec):
         ({"message.timestamp.after.max.ms": 10}, {"time_ms": NOW_MS + 11}),
         ({"message.timestamp.type": "LogAppendTime"}, {}),
         ({"max.message.bytes": 200}, {"size": 200}),
+        ({"max.decompressed.message.bytes": 100}, {"size": 200, "compression": 3}),
         ({"segment.ms": 10}, {"time_ms": NOW_MS + 11}),
         ({"internal.segment.bytes": 500}, {}),
         ({"flush.messages": 2}, {}),
@@ -199,12 +200,13 @@ async def test_a_partition_or_connection_changes(warm, case):
             partition.is_internal = True
         elif case == "too large":
             side.broker.listener.request_size_max = 300
+            side.clients[2].close()
         elif case == "epoch":
             partition.leader_epoch += 1
     if case == "follower":
         warm.change(replicas=[1, 2], isr=[1, 2], directories=[bytes(15) + b"\1"] * 2, leader=1)
     for size in (5, 5, 300):
-        await warm.produce(at=3, size=size)
+        await warm.produce(size=size)
         if case == "offline":
             for partition in warm.partitions():
                 partition.log.log_dir.failure = OSError()
@@ -235,6 +237,30 @@ async def test_a_session_learns_of_new_offsets_without_records(warm):
     for partition in warm.partitions():
         partition.delete_records(1)
     await warm.fetch(is_committed=True, fetch_offset=3)
+
+
+async def test_a_fetch_of_an_aborted_transaction(warm):
+    for is_end in (False, True):
+        warm.append_marker(9, is_end)
+    await warm.fetch(is_committed=True)
+
+
+async def test_a_fetch_from_the_segment_before(warm):
+    await warm.produce()
+    for partition in warm.partitions():
+        partition.log.roll()
+    for _ in range(6):
+        await warm.produce()
+    await warm.fetch()
+
+
+async def test_a_request_that_names_a_topic_twice(warm):
+    row = ProduceRequest.TopicProduceData
+    batch = records.build_batch([records.Record(0, NOW_MS, None, None)])
+    topics = [row(topic_id=TOPIC_ID, partition_data=[row.PartitionProduceData(index=n, records=batch)]) for n in (0, 1)]
+    for _ in range(2):
+        warm.send(2, warm.frame(0, 13, ProduceRequest(acks=1, timeout_ms=1, topic_data=topics)))
+        await warm.compare()
 
 
 async def test_a_fetch_of_deleted_records(warm):

@@ -21,6 +21,7 @@ from klamm.server.network.error_responses import error_response
 from klamm.server.network.header_policies import HeaderPolicies
 from klamm.server.network.responses import encode_response
 from klamm.server.network.routes import KnownHeader, Route, find_route
+from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from klamm.runtime.steps import Work
@@ -214,7 +215,8 @@ class Dispatcher:
             header.direct_context = copy(context)
             header.direct_context.may_be_native = True
         elif key == apis.PRODUCE and native.IS_ON:
-            from klamm.server.network.produce_shortcut import ProduceShortcut
+            with importing():
+                from klamm.server.network.produce_shortcut import ProduceShortcut
 
             connection.shortcut = ProduceShortcut(self._broker, self._policies, header, connection)
         return header
