@@ -113,7 +113,7 @@ soak-systems: $(STAMP)
 	$(BIN)/python -m compat.installation
 	$(BIN)/python -m pytest compat/features/systems --soak
 
-bench: $(STAMP) ## a short comparison with Kafka, with a plot in .cache/bench.svg; needs Java 17, Maven and Go
+bench: $(STAMP) ## a short comparison with Kafka and kfake, with a plot in .cache/bench.svg; needs Java 17, Maven, Go and a C compiler
 	mkdir -p .cache
 	$(BIN)/python -m compat.bench --short --json .cache/bench.json
 
