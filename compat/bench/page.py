@@ -109,6 +109,7 @@ without a producer id. A small request has one record of 100 bytes. |
 | groups | Members send their next request at once, so the time is the coordinator's. A rebalance is that of a classic \
 group. In consumer, share and streams groups both servers are set to wait 1 s between two assignments. |
 | starts | Kafka's times include the start of a JVM, but not `kafka-storage format`. The files are in the page cache. \
+Starts have at most three rounds, and memory has one. \
 The first records are sent with the requests of an idempotent producer and a classic consumer, repeated after 5 ms. |
 | three nodes | Combined nodes with three replicas, `min.insync.replicas=2`, sessions of 2 s and a fetch timeout of \
 1 s in the quorum. The rows for 100 to 10,000 partitions are one round, with one server at a time. |
