@@ -97,7 +97,8 @@ class Served:
             if isinstance(response, Reply):
                 resolved: list[Any] = []
                 response.then(resolved.append)
-                response = resolved[0]
+                if isinstance(response := resolved[0], Exception):
+                    raise response
         except ProtocolError as closed:
             return type(closed).__name__
         return response.encode(version) if isinstance(response, ProduceResponse) else response or b""

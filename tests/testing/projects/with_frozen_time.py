@@ -31,7 +31,7 @@ def test_imported_while_frozen():
     with travel(2001), freezegun.freeze_time("2002-01-01"):
         from klamm.testing import Cluster
 
-        with Cluster(brokers=3, secure="tls,oauth", config=CONFIG) as cluster:
+        with Cluster(brokers=3, secure="tls,oauth", config=CONFIG, process=False) as cluster:
             assert cluster.nodes[1].pid == os.getpid()
             assert is_real(use(cluster))
 
