@@ -100,7 +100,8 @@ below 25 % mean nothing.
 | CPU time | Of all threads of the server, as the scheduler counts it in ns. Kafka's JVM is warmed up first, until \
 its compiler threads rest or for 90 s, and their time is left out. |
 | loads without a client's name | `compat/bench/loadgen` sends the same batch again and again, with acks=all and \
-without a producer id. A small request has one record of 100 bytes. |
+without a producer id. A small request has one record of 100 bytes; its rate and CPU time are measured \
+once the connections are set up. |
 | the floor | `compat/bench/floor.c` reads each request, appends its batch to a file and responds. It checks nothing. |
 | kfake | The fake cluster of franz-go keeps its data in memory, so its goals are for `klamm start --memory`. |
 | ACLs | Kafka's standard authorizer with one ACL for the topics of the load, and 1,000 for others. |

@@ -32,7 +32,7 @@ class TinyProduce(_Produce):
     name = "tiny"
     key = "tiny"
     sides = (*Subject.sides, *IN_MEMORY, "kfake", "floor")
-    options: tuple[object, ...] = ("-conns", 32)
+    options: tuple[object, ...] = ("-conns", 32, "-warmup", "150ms")
 
     def figures(self, report: dict[str, Any]) -> Figures:
         cpu_us = report["cpu_s"] / report["requests"] * 1e6
@@ -42,7 +42,7 @@ class TinyProduce(_Produce):
 class TinyPipelined(TinyProduce):
     name = "tiny-pipelined"
     key = "tiny_pipelined"
-    options = ("-conns", 16, "-in-flight", 5)
+    options = ("-conns", 16, "-in-flight", 5, "-warmup", "150ms")
 
 
 class ManyConnections(_Produce):
@@ -50,7 +50,7 @@ class ManyConnections(_Produce):
 
     name = "many-connections"
     sides = (*Subject.sides, "kfake", "floor")
-    options = ("-conns", 1000, "-warmup", "200ms")
+    options = ("-conns", 1000, "-warmup", "1s")
 
     def figures(self, report: dict[str, Any]) -> Figures:
         return {

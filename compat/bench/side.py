@@ -9,6 +9,7 @@ import itertools
 import json
 import os
 import subprocess
+import threading
 from collections.abc import Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
@@ -121,16 +122,29 @@ class Side:
             load.wait(RUN_TIMEOUT_S)
 
     def load(self, mode: str, *options: object, seconds: float) -> dict[str, Any]:
-        """Run the load generator to its end; what it reports, and `cpu_s`, the broker's CPU seconds meanwhile."""
-        before = self.cpu_s()
-        command = self.command(mode, *options, seconds=seconds)
-        done = subprocess.run(
-            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=RUN_TIMEOUT_S, check=False
-        )
-        if done.returncode != 0:
-            raise RuntimeError(f"{self.name}: {' '.join(command[1:])}: {done.stderr.strip()}")
-        report: dict[str, Any] = json.loads(done.stdout)
-        report["cpu_s"] = self.cpu_s() - before
+        """Run the load generator to its end; what it reports, and `cpu_s`, the broker's CPU seconds meanwhile.
+
+        After a `-warmup`, it prints an empty line where the measured time begins, and one where it ends.
+        """
+        command, marks, output = self.command(mode, *options, seconds=seconds), [self.cpu_s()], ""
+        with subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+        ) as process:
+            assert process.stdout is not None
+            timer = threading.Timer(RUN_TIMEOUT_S, process.kill)
+            timer.start()
+            try:
+                for line in process.stdout:
+                    output += line
+                    if not line.strip():
+                        marks.append(self.cpu_s())
+            finally:
+                timer.cancel()
+        if process.returncode != 0:
+            raise RuntimeError(f"{self.name}: {' '.join(command[1:])}: {output.strip()}")
+        report: dict[str, Any] = json.loads(output)
+        marks.append(self.cpu_s())
+        report["cpu_s"] = marks[2] - marks[1] if len(marks) > 2 else marks[1] - marks[0]
         return report
 
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"math"
 	"sync"
 	"time"
@@ -46,6 +47,11 @@ func runClosed(o *options, build func(i int) worker) (*totals, error) {
 	}
 	begin := time.Now().Add(o.warmup)
 	end := begin.Add(o.duration)
+	if o.warmup > 0 {
+		// The caller reads the broker's CPU time at these two empty lines.
+		time.AfterFunc(time.Until(begin), func() { fmt.Println() })
+		time.AfterFunc(time.Until(end), func() { fmt.Println() })
+	}
 	all := &totals{elapsed: o.duration}
 	var group sync.WaitGroup
 	var mutex sync.Mutex
