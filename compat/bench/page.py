@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from compat.bench import goals, plot, report, steps_page
 from compat.bench.metrics import GROWTH, GROWTH_SIZES, SENDERS
+from compat.bench.run import COLD_SHARE
 from compat.harness.kafka_jars import ROOT
 from klamm.kproto.release import KAFKA_VERSION
 
@@ -52,7 +53,7 @@ _FIGURES: Final = {
     "rebalance_p50_ms": "rebalance of 100 members",
     "rebalance_1000_p50_ms": "rebalance of 1,000 members",
     "cluster_first_ms": "the first `Cluster()` of a test process, with its imports",
-    "cluster_ready_ms": "each further `Cluster()`",
+    "cluster_ready_ms": "the second one, with the garbage collection after these imports",
 }
 """Metric of the part "table" -> its label on the page."""
 _OTHERS: Final = {
@@ -78,6 +79,24 @@ _GOALS: Final = """\
 Each figure is klamm's divided by that of Apache Kafka {kafka} in the same run, unless the row names something else.
 "Native" is klamm as it is installed, with its C code; "pure" is `KLAMM_PURE_PYTHON=1`. "Busy" is beside two processes
 that compute all the time. A figure in **bold** misses its goal. [The method](#method) has the machine and the commit.
+"""
+_COLD: Final = (
+    "\nOn the {machine} machine Kafka's JVM was still compiling during {subjects}. These ratios favour klamm."
+)
+_PROFILES: Final = """\
+Profiles show where the time goes in the rows that are near their goal or miss it:
+
+| row | profile |
+| --- | --- |
+| CPU of a small request | The system calls are those of the floor. Besides them it takes 17,000 instructions: \
+a fifth in klamm's C code, and the rest in uvloop and in three short calls of Python. |
+| fetch | Four fifths of the CPU time are the kernel's, mostly for copying from the mapped file to the socket. \
+Kafka uses `sendfile`. |
+| rebalance | A member takes 4,200 bytecodes: 1,850 in the coordinator, 1,250 in connections and 1,100 in codecs. No \
+function stands out. |
+| start, memory and `Cluster()` | Python imports about 280 modules of klamm, of which none takes more than about 1 %. \
+Creating classes and loading bytecode take a third of the time. |
+| pure | Python checks each record, and needs 1,600 to 2,100 bytecodes for a small Produce request. |
 """
 _CLIENTS: Final = """\
 ## What clients send
@@ -187,10 +206,15 @@ def _goals(data: Data) -> Iterator[str]:
     }  # fmt: skip
     yield _GOALS.format(kafka=data["kafka"])
     yield from goals.table("klamm to Kafka", goals.GOALS, columns)
+    for part, machine in (("table", "quiet"), ("busy", "busy")):
+        shares = data["parts"].get(part, {}).get("compiler_shares", {})
+        if cold := [f"`{subject}`" for subject, share in shares.items() if share > COLD_SHARE]:
+            yield _COLD.format(machine=machine, subjects=", ".join(cold))
     yield "\nThe figures behind these ratios, on the quiet machine:\n"
     rows = _rows(data, "table")
     cells = [[label, *(_cell(rows[key], side) for side in _HEADINGS)] for key, label in _FIGURES.items() if key in rows]
     yield from _table(["", *_HEADINGS.values()], cells)
+    yield _PROFILES
 
 
 def _clients(data: Data) -> Iterator[str]:
