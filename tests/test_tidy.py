@@ -21,12 +21,30 @@ OUTSIDE_WORLD = re.compile(
     r"\b(time\.time|time\.time_ns|time\.monotonic|time\.monotonic_ns|time\.sleep|asyncio\.sleep|uuid4\(|os\.urandom"
     r"|random\.(random|randrange|randint|choice|shuffle|Random)|datetime\.now|datetime\.utcnow|secrets\.)"
 )
-OUTSIDE_ALLOWED = ("runtime/clock.py", "runtime/entropy.py", "system/", "cli/", "launch/", "testing/", "presets/")
+OUTSIDE_ALLOWED = (
+    "runtime/clock.py",
+    "runtime/entropy.py",
+    "system/",
+    "cli/",
+    "launch/",
+    "engine/",
+    "testing/",
+    "presets/",
+)
 # Files of partitions, checkpoints and metadata are opened by `log/disk/disk.py` alone.
 FILES = re.compile(
     r"(?<!def )(?<![\w.])open\(|\bos\.(open|fsync|rename|replace|unlink|remove|mkdir|makedirs)\(|\bshutil\.|\bPath\("
 )
-FILES_ALLOWED = ("log/disk/disk.py", "system/", "cli/", "launch/", "testing/", "presets/", "server/security/")
+FILES_ALLOWED = (
+    "log/disk/disk.py",
+    "system/",
+    "cli/",
+    "launch/",
+    "engine/",
+    "testing/",
+    "presets/",
+    "server/security/",
+)
 """Certificates and login modules are files of the administrator, not of the log."""
 # Calls that only some operating systems have. `mypy --platform win32` finds missing names, but not other behaviour.
 SYSTEM_CALLS = re.compile(
@@ -39,7 +57,7 @@ SYSTEM_ALLOWED = ("system/", "cli/record_streams.py")
 OWN_WORK = re.compile(
     r"\bthreading\.Thread\(|\bto_thread\(|\brun_in_executor\(|Executor\(|\b(?:Steps|ThreadIo|LanesIo)\("
 )
-OWN_WORK_ALLOWED = ("runtime/", "cli/", "testing/", "launch/", "system/")
+OWN_WORK_ALLOWED = ("runtime/", "cli/", "testing/", "launch/", "engine/", "system/")
 
 
 def name_of(path: Path) -> str:

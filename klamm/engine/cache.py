@@ -1,0 +1,97 @@
+"""The cache of what is downloaded or compiled, and sets of jars in it that Maven resolves.
+
+A set is complete or absent: it is resolved in a temporary folder, which is then renamed.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shutil
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from klamm.system.calls import SYSTEM
+
+_MAVEN_TIMEOUT_S: Final = 900
+_LOCK_PAUSE_S: Final = 0.05
+_STAMP: Final = "pom.sha256"
+
+
+class MissingTool(RuntimeError):
+    """A program that is needed is not installed."""
+
+
+def cache_dir() -> Path:
+    """`$KLAMM_CACHE`, or `.cache` in a checkout of klamm, or the user's cache directory."""
+    root = Path(__file__).resolve().parents[2]
+    own = root / ".cache" if (root / "compat" / "harness").is_dir() else Path.home() / ".cache" / "klamm"
+    path = Path(os.environ.get("KLAMM_CACHE") or own).resolve()
+    path.mkdir(parents=True, exist_ok=True)
+    return path
+
+
+def program(name: str) -> str:
+    """The full path of a program; MissingTool when there is none."""
+    if found := shutil.which(name):
+        return found
+    raise MissingTool(f"{name} is not installed (not on the path)")
+
+
+@contextmanager
+def cache_lock(name: str) -> Iterator[None]:
+    """Only one process at a time makes the cache entry `name`: pytest-xdist workers ask for it together."""
+    with open(cache_dir() / f"{name}.lock", "w") as lock:
+        while not SYSTEM.lock_file(lock.fileno()):
+            time.sleep(_LOCK_PAUSE_S)
+        yield
+
+
+def resolved(name: str, pom: bytes) -> list[Path]:
+    """The jars that `pom` depends on, kept under `name`. RuntimeError if they are not there and Maven fails."""
+    digest = hashlib.sha256(pom).hexdigest()
+    place = cache_dir() / name
+    with cache_lock(name):
+        if not _is_current(place, digest):
+            _resolve(pom, place, digest)
+    return sorted(place.glob("*.jar"))
+
+
+def _is_current(place: Path, digest: str) -> bool:
+    try:
+        return (place / _STAMP).read_text() == digest
+    except FileNotFoundError:
+        return False
+
+
+def _resolve(pom: bytes, place: Path, digest: str) -> None:
+    if place.exists() and not (place / _STAMP).exists():
+        raise RuntimeError(f"{place} exists, but is not from this cache; move it, or set KLAMM_CACHE to another folder")
+    maven = program("mvn")
+    goals = ["dependency:copy-dependencies"]
+    if b"<artifactItems>" in pom:
+        goals.append("dependency:copy")  # jars without their dependencies
+    with tempfile.TemporaryDirectory(prefix=f"{place.name}-", dir=place.parent) as temporary:
+        fresh, file = Path(temporary, "jars"), Path(temporary, "pom.xml")
+        file.write_bytes(pom)
+        try:
+            done = subprocess.run(
+                # -U: a release that was not out an hour ago is looked for again.
+                [maven, "-B", "-q", "-U", "-f", str(file), *goals,
+                 f"-DoutputDirectory={fresh}", "-DincludeScope=runtime"],
+                stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=_MAVEN_TIMEOUT_S, check=False,
+            )  # fmt: skip
+        except subprocess.TimeoutExpired:
+            raise RuntimeError(f"Maven did not resolve {place.name} within {_MAVEN_TIMEOUT_S} s") from None
+        if done.returncode != 0:
+            cause = (done.stdout + done.stderr).partition("-> [Help 1]")[0].strip()
+            raise RuntimeError(f"Maven could not resolve {place.name}:\n{cause[-4000:]}")
+        (fresh / _STAMP).write_text(digest)
+        if place.exists():
+            shutil.rmtree(place)
+        fresh.rename(place)

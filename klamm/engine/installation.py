@@ -1,0 +1,120 @@
+"""An installation of Apache Kafka: its jars, and the Java that runs them."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from klamm.engine import releases
+from klamm.engine.cache import resolved
+from klamm.kproto.release import KAFKA_VERSION
+
+_SERVER_JAR: Final = re.compile(r"kafka_2\.[0-9]+-([0-9]+\.[0-9]+\.[0-9]+(?:-SNAPSHOT|-ccs)?)\.jar")
+_JAVA_TIMEOUT_S: Final = 60
+
+
+@dataclass(frozen=True)
+class Installation:
+    release: str
+    """With the patch, such as "4.4.0"."""
+    jars: tuple[Path, ...]
+    program: str
+    """The path of `java`."""
+
+    @classmethod
+    def at(cls, path: str | os.PathLike[str]) -> Installation:
+        """A distribution of Kafka, or a folder of jars. Raises ValueError, also if Java is missing or too old."""
+        home = Path(path).expanduser().absolute()
+        if not home.is_dir():
+            raise ValueError(f"{home} is not a directory: name an unpacked distribution of Kafka, or a folder of jars")
+        jars = sorted(home.glob("libs/*.jar")) or sorted(home.glob("*.jar"))
+        versions = sorted({found[1] for jar in jars if (found := _SERVER_JAR.fullmatch(jar.name))})
+        if not versions:
+            raise ValueError(f"{home} is not an installation of Kafka: it has no kafka_2.13-VERSION.jar, also in libs/")
+        if len(versions) > 1:
+            raise ValueError(f"{home} has the jars of several releases of Kafka: {', '.join(versions)}")
+        return cls(versions[0], tuple(jars), java_for(versions[0]))
+
+    @classmethod
+    def of_release(cls, release: str = KAFKA_VERSION) -> Installation:
+        """A release such as "4.1" or "4.1.2" from the cache; Maven gets it the first time. Raises ValueError."""
+        version = releases.version_of(release)
+        java = java_for(version)
+        try:
+            jars = resolved(f"kafka-server-{version}", releases.pom_of(version))
+        except (RuntimeError, OSError) as error:
+            raise ValueError(f"cannot get the jars of Kafka {version}: {error}") from None
+        return cls(version, tuple(jars), java)
+
+    def java(
+        self, main_class: str, *arguments: str, log4j: Path | None = None, heap: str = "512m",
+        options: Sequence[str] = (),
+    ) -> list[str]:  # fmt: skip
+        """The command that runs a class. `log4j`: a file with `log4j_settings`; `options`: for the JVM."""
+        if log4j is not None:
+            name = "log4j2.configurationFile" if releases.has_log4j2(self.release) else "log4j.configuration"
+            options = [*options, f"-D{name}={log4j.absolute().as_uri()}"]
+        classpath = os.pathsep.join(map(str, self.jars))
+        return [self.program, f"-Xmx{heap}", *options, "-cp", classpath, main_class, *arguments]
+
+
+def log4j_settings(target: str, level: str, release: str = KAFKA_VERSION, **levels: str) -> str:
+    """Properties that log to SYSTEM_OUT or SYSTEM_ERR. `levels`: those of single loggers, with _ for a dot."""
+    pattern = "[%d] %p %m (%c)%n"
+    if releases.has_log4j2(release):
+        lines = [
+            "status=error",
+            "appender.out.type=Console",
+            "appender.out.name=out",
+            f"appender.out.target={target}",
+            "appender.out.layout.type=PatternLayout",
+            f"appender.out.layout.pattern={pattern}",
+            f"rootLogger.level={level}",
+            "rootLogger.appenderRef.out.ref=out",
+        ]
+        for logger, its_level in levels.items():
+            lines += [f"logger.{logger}.name={logger.replace('_', '.')}", f"logger.{logger}.level={its_level}"]
+    else:
+        lines = [
+            f"log4j.rootLogger={level.upper()}, out",
+            "log4j.appender.out=org.apache.log4j.ConsoleAppender",
+            f"log4j.appender.out.Target={target.replace('_', '.').capitalize()}",
+            "log4j.appender.out.layout=org.apache.log4j.PatternLayout",
+            f"log4j.appender.out.layout.ConversionPattern={pattern}",
+            *(f"log4j.logger.{logger.replace('_', '.')}={its.upper()}" for logger, its in levels.items()),
+        ]
+    return "".join(f"{line}\n" for line in lines)
+
+
+def java_for(version: str) -> str:
+    """The `java` that Kafka's scripts would take. Raises ValueError if it cannot run that version of Kafka."""
+    needed = 17 if releases.numbers_of(version) >= (4, 0) else 8
+    home = os.environ.get("JAVA_HOME")
+    java = shutil.which("java", path=os.path.join(home, "bin") if home else None)
+    if java is None:
+        place = f"in JAVA_HOME ({home})" if home else "on the path"
+        raise ValueError(f"Kafka {version} needs Java {needed} or later, and there is no java {place}")
+    if (found := _java_release(java)) < needed:
+        raise ValueError(f"Kafka {version} needs Java {needed} or later, but {java} is Java {found}: set JAVA_HOME")
+    return java
+
+
+@cache
+def _java_release(java: str) -> int:
+    try:
+        done = subprocess.run(
+            [java, "-version"], stdin=subprocess.DEVNULL, capture_output=True, timeout=_JAVA_TIMEOUT_S, check=False
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise ValueError(f"{java} does not run: {error}") from None
+    output = (done.stderr + done.stdout).decode(errors="replace")
+    if (found := re.search(r'version "(?:1\.)?([0-9]+)', output)) is None:
+        raise ValueError(f"{java} does not run: {output.strip()[:300]}")
+    return int(found[1])

@@ -1,0 +1,63 @@
+"""Releases of Apache Kafka by their names, and what differs between them for a program that starts one."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from klamm.kproto.release import KAFKA_RELEASE, KAFKA_VERSION
+
+VERSIONS: Final = {
+    KAFKA_RELEASE: KAFKA_VERSION,
+    "4.3": "4.3.2",
+    "4.2": "4.2.1",
+    "4.1": "4.1.2",
+    "4.0": "4.0.2",
+    "3.9": "3.9.1",
+    "3.7": "3.7.2",
+}
+"""The versions that klamm is tried with."""
+_OLDEST: Final = (3, 3)
+"""The first release in which KRaft is ready for production."""
+
+
+def version_of(release: str) -> str:
+    """ "4.1.2" for "4.1", and the first version of a release that is not in `VERSIONS`. Raises ValueError."""
+    if not re.fullmatch(r"[0-9]{1,3}(\.[0-9]{1,3}){1,2}", release):
+        raise ValueError(f"invalid release of Kafka {release!r}: write it like {KAFKA_RELEASE} or {KAFKA_VERSION}")
+    if numbers_of(release) < _OLDEST:
+        raise ValueError(f"Kafka {release} needs ZooKeeper: choose 3.3 or later")
+    return VERSIONS.get(release) or (release if release.count(".") == 2 else f"{release}.0")
+
+
+def numbers_of(version: str) -> tuple[int, int]:
+    """(4, 1) for "4.1.2"."""
+    major, minor = re.findall("[0-9]+", version)[:2]
+    return int(major), int(minor)
+
+
+def has_dynamic_quorum(version: str) -> bool:
+    """Whether the voters can be in the metadata log (KIP-853) instead of a setting."""
+    return numbers_of(version) >= (3, 9)
+
+
+def has_log4j2(version: str) -> bool:
+    return numbers_of(version) >= (4, 0)
+
+
+def pom_of(version: str) -> bytes:
+    """The server, and the binding for its logging that Kafka's distribution adds."""
+    logging = (
+        ("org.apache.logging.log4j", "log4j-slf4j-impl", "2.25.4")
+        if has_log4j2(version)
+        else ("org.slf4j", "slf4j-reload4j", "1.7.36")
+    )
+    dependencies = "".join(
+        "<dependency><groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version></dependency>".format(*each)
+        for each in (("org.apache.kafka", "kafka_2.13", version), logging)
+    )
+    return (
+        '<project xmlns="http://maven.apache.org/POM/4.0.0"><modelVersion>4.0.0</modelVersion><groupId>klamm</groupId>'
+        "<artifactId>kafka-server</artifactId><version>1</version><packaging>pom</packaging>"
+        f"<dependencies>{dependencies}</dependencies></project>"
+    ).encode()
