@@ -1,0 +1,1 @@
+"""`klamm cluster hand-over` between klamm and real Kafka."""
