@@ -36,6 +36,7 @@ FILES = re.compile(
     r"(?<!def )(?<![\w.])open\(|\bos\.(open|fsync|rename|replace|unlink|remove|mkdir|makedirs)\(|\bshutil\.|\bPath\("
 )
 FILES_ALLOWED = (
+    "handover/",
     "log/disk/disk.py",
     "system/",
     "cli/",

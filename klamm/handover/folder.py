@@ -1,0 +1,124 @@
+"""The folder of a hand-over: `node-ID/server.properties` for each new node, and a file that names the cluster."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
+
+from klamm.handover.wishes import Design, NewNode, Wishes
+from klamm.launch.directories import SETTINGS_FILE
+from klamm.launch.own_files import json_object
+from klamm.launch.settings_sources import read_properties
+from klamm.log.disk.disk import RealDisk
+from klamm.presets.secure_folder import write_private
+from klamm.server.config.addresses import Address, address_text, parse_address
+from klamm.server.config.client_listener import advertised_host
+from klamm.server.config.listeners import ADVERTISED, CONTROLLER_NAMES, LISTENERS
+from klamm.server.config.properties import escape_for_java
+from klamm.server.config.values import split_list
+
+BOOTSTRAP: Final = "controller.quorum.bootstrap.servers"
+_INDEX: Final = "hand-over.json"
+_HEADER: Final = "# Written by `klamm cluster hand-over`. You can edit it before the node starts.\n"
+
+
+def addresses_in(listeners: str) -> dict[str, Address]:
+    """By the names of the listeners, in their order."""
+    entries = {entry.partition("://")[0].upper(): parse_address(entry) for entry in split_list(listeners)}
+    return {name: address for name, address in entries.items() if address is not None}
+
+
+def folder_of(wishes: Wishes, node_id: int) -> Path:
+    return wishes.directory / f"node-{node_id}"
+
+
+def node_of(node_id: int, settings: Mapping[str, str], wishes: Wishes, client_listener: str) -> NewNode:
+    """Raises ValueError if the settings do not describe this node."""
+    config = folder_of(wishes, node_id) / SETTINGS_FILE
+    roles = sorted(split_list(settings.get("process.roles", "")))
+    addresses = addresses_in(settings.get(LISTENERS, "")) | addresses_in(settings.get(ADVERTISED, ""))
+    addresses = {name: Address(advertised_host(host), port) for name, (host, port) in addresses.items()}
+    names = split_list(settings.get(CONTROLLER_NAMES, "").upper()) or ("",)
+    needed = {"broker": client_listener, "controller": names[0]}
+    if settings.get("node.id", "").strip() != str(node_id) or not roles or set(roles) - needed.keys():
+        raise ValueError(f"{config} must have node.id={node_id} and valid process.roles")
+    for role in roles:
+        if needed[role] not in addresses:
+            raise ValueError(f"{config} must have a listener {needed[role]} with a host and a port")
+    return NewNode(
+        node_id,
+        roles,
+        address_text(*addresses[client_listener]) if "broker" in roles else "",
+        (names[0], *addresses[names[0]]) if "controller" in roles else None,
+        config,
+        [config.parent / path for path in split_list(settings.get("log.dirs") or settings.get("log.dir", ""))],
+        settings,
+    )
+
+
+def write(design: Design, wishes: Wishes) -> None:
+    """Write the whole folder or nothing. Raises ValueError, OSError."""
+    if read(wishes, design.cluster_id):
+        raise ValueError(f"{wishes.directory} has the files of an earlier run")
+    draft = wishes.directory.with_name(f".{wishes.directory.name}.klamm-{os.getpid()}")
+    index = {
+        "cluster_id": design.cluster_id,
+        "engine": wishes.engine,
+        "nodes": [node.node_id for node in design.nodes],
+        "client_listener": design.client_listener,
+        "old_controllers": design.old_controllers,
+    }
+    draft.mkdir(parents=True)
+    try:
+        for node in design.nodes:
+            (draft / node.config.parent.name).mkdir()
+            lines = [f"{name}={escape_for_java(text)}\n" for name, text in node.settings.items()]
+            write_private(draft / node.config.parent.name / SETTINGS_FILE, "".join([_HEADER, *lines]).encode())
+        RealDisk().write_atomic(str(draft / _INDEX), json.dumps(index, indent=1).encode())
+        if wishes.directory.is_dir():
+            wishes.directory.rmdir()  # it is empty
+        draft.rename(wishes.directory)
+    finally:
+        shutil.rmtree(draft, ignore_errors=True)
+
+
+def read(wishes: Wishes, cluster_id: str | None) -> list[NewNode]:
+    """The nodes of an earlier run, as their files are now; none without one. Raises ValueError, OSError."""
+    if not os.path.lexists(wishes.directory) or (wishes.directory.is_dir() and not any(wishes.directory.iterdir())):
+        return []
+    index = _index(wishes)
+    if cluster_id not in (None, index["cluster_id"]):
+        raise ValueError(
+            f"{wishes.directory} belongs to cluster {index['cluster_id']}, not {cluster_id}: choose another --dir"
+        )
+    if index["engine"] != wishes.engine:
+        raise ValueError(f"{wishes.directory} has a hand-over to {index['engine']}: choose another --dir or --to")
+    nodes = []
+    for node_id in index["nodes"]:
+        entries = read_properties(str(folder_of(wishes, node_id) / SETTINGS_FILE))
+        nodes.append(node_of(node_id, {each.name: each.value for each in entries}, wishes, index["client_listener"]))
+    return nodes
+
+
+def forget_old_controllers(nodes: list[NewNode], wishes: Wishes) -> None:
+    """Remove their addresses from the files, once they have left: another cluster may get their ports."""
+    old = _index(wishes)["old_controllers"]
+    for node in nodes:
+        before = node.settings.get(BOOTSTRAP, "")
+        after = ",".join(address for address in split_list(before) if address not in old)
+        content = node.config.read_bytes()
+        changed = content.replace(f"{BOOTSTRAP}={before}".encode(), f"{BOOTSTRAP}={after}".encode())
+        if after and changed != content:
+            write_private(node.config, changed)
+
+
+def _index(wishes: Wishes) -> dict[str, Any]:
+    path = wishes.directory / _INDEX
+    index = json_object(path.read_bytes()) if path.is_file() else {}
+    if not index.keys() >= {"cluster_id", "engine", "nodes", "client_listener", "old_controllers"}:
+        raise ValueError(f"{wishes.directory} is not the folder of a hand-over, and not empty: choose another --dir")
+    return index

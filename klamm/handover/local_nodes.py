@@ -1,0 +1,95 @@
+"""Formats and starts the new nodes: by hand, or with `--start` as processes that outlive the command."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import sys
+from typing import Final
+
+from klamm.engine.installation import Installation, log4j_settings
+from klamm.handover.wishes import KAFKA, NewNode, Wishes
+from klamm.kproto.release import KAFKA_VERSION
+from klamm.log.dirs.meta_properties import FILE
+from klamm.system import detached
+
+_LOG: Final = "node.log"
+_PID: Final = "pid"
+_LOG_TAIL_BYTES: Final = 1 << 16
+_HEAP: Final = "1g"
+"""As in Kafka's own script."""
+_JAVA_VARIABLES: Final = ("KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_OPTS")
+
+
+def commands(node: NewNode, wishes: Wishes, cluster_id: str) -> list[str]:
+    """The lines for a shell that format and start the node."""
+    if wishes.engine != KAFKA:
+        return [shlex.join(["klamm", *arguments]) for arguments in _klamm_arguments(node, wishes, cluster_id)]
+    options = " ".join(_java_options(node))
+    start = shlex.join(["kafka-server-start.sh", str(node.config)])
+    return [
+        shlex.join(["kafka-storage.sh", *_format_arguments(node, cluster_id)]),
+        f"KAFKA_OPTS={shlex.quote(options)} {start}" if options else start,
+    ]
+
+
+def ensure_running(node: NewNode, wishes: Wishes, cluster_id: str) -> None:
+    """Format and start the node unless it runs. Does not wait for it. Raises ValueError, OSError."""
+    folder = node.config.parent
+    if detached.is_running(folder / _LOG):
+        return
+    if wishes.engine == KAFKA:
+        kafka = wishes.installation or Installation.of_release(wishes.release or KAFKA_VERSION)
+        log4j = folder / "log4j2.properties"
+        if not log4j.exists():
+            log4j.write_text(log4j_settings("SYSTEM_OUT", "info", org_apache_kafka_common_config="warn"))
+        options = [*_java_options(node), *" ".join(os.environ.get(name, "") for name in _JAVA_VARIABLES).split()]
+        steps = [
+            kafka.java("kafka.tools.StorageTool", *_format_arguments(node, cluster_id), log4j=log4j,
+                       options=["-XX:TieredStopAtLevel=1"]),
+            kafka.java("kafka.Kafka", str(node.config), log4j=log4j, heap=_HEAP, options=options),
+        ]  # fmt: skip
+    else:
+        steps = [[sys.executable, "-m", "klamm", *each] for each in _klamm_arguments(node, wishes, cluster_id)]
+    is_formatted = all((path / FILE).exists() for path in node.log_dirs)
+    # Variables that configured the old node would override the file of a new klamm.
+    environment = {
+        name: text for name, text in os.environ.items() if name == "KAFKA_OPTS" or not name.startswith("KAFKA_")
+    }
+    detached.start(steps[is_formatted:], folder / _LOG, folder / _PID, environment)
+
+
+def failure(node: NewNode) -> str | None:
+    """The cause from its log if `ensure_running` has started the node, and it has ended."""
+    log = node.config.parent / _LOG
+    if not log.exists() or detached.is_running(log):
+        return None
+    with open(log, "rb") as file:
+        file.seek(max(log.stat().st_size - _LOG_TAIL_BYTES, 0))
+        lines = [line for line in file.read().decode(errors="replace").splitlines() if line.strip()]
+    causes = [
+        line for line in lines if re.match(r"klamm: |(Caused by: |Exception in .*)?[\w.$]+(Exception|Error)\b", line)
+    ]
+    return f"{(causes or lines or ['no output'])[-1].strip()[:500]} (see {log})"
+
+
+def _format_arguments(node: NewNode, cluster_id: str) -> list[str]:
+    # With =, because an id can begin with a hyphen.
+    arguments = ["format", "--config", str(node.config), f"--cluster-id={cluster_id}", "--ignore-formatted"]
+    return [*arguments, "--no-initial-controllers"]
+
+
+def _klamm_arguments(node: NewNode, wishes: Wishes, cluster_id: str) -> list[list[str]]:
+    """The file has all that differs from Kafka's defaults, so the test profile must add nothing."""
+    start = ["start", "--config", str(node.config), "--profile", "kafka"]
+    if wishes.registry_port is not None and node.address:
+        start += ["--registry", str(wishes.registry_port)]
+    return [[*_format_arguments(node, cluster_id), "--profile", "kafka"], start]
+
+
+def _java_options(node: NewNode) -> list[str]:
+    """Kafka reads keys and tokens only from addresses that an option of the JVM allows."""
+    names = ("sasl.oauthbearer.jwks.endpoint.url", "sasl.oauthbearer.token.endpoint.url")
+    urls = sorted({text for name, text in node.settings.items() if name.endswith(names)})
+    return [f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={','.join(urls)}"] if urls else []

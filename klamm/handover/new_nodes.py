@@ -1,0 +1,225 @@
+"""The nodes that take a cluster over: how many, where, and with which settings.
+
+`design` only reads. `folder.py` stores the result, and `local_nodes.py` runs it.
+"""
+
+from __future__ import annotations
+
+import itertools
+import socket
+import zlib
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Final
+
+from klamm.client import configs
+from klamm.client.blocking import Client
+from klamm.client.cluster import BROKER, CONTROLLER, ClusterState, NodeState
+from klamm.handover.folder import BOOTSTRAP, addresses_in, folder_of, forget_old_controllers, node_of, read, write
+from klamm.handover.local_nodes import commands, ensure_running, failure
+from klamm.handover.node_settings import PLACE, Settings, inherited
+from klamm.handover.wishes import KAFKA, Design, NewNode, Wishes
+from klamm.kproto.errors import KafkaError
+from klamm.launch.ports import is_free
+from klamm.server.config.addresses import PORT_MAX, Address, address_text, parse_address
+from klamm.server.config.broker_config import BrokerConfig
+from klamm.server.config.definitions import UnknownConfigError
+from klamm.server.config.listeners import ADVERTISED, ANY_HOST, CONTROLLER_NAMES, LISTENERS
+from klamm.server.config.profiles import DEFAULT_PORT
+from klamm.server.config.unserved import UnservedError
+from klamm.server.config.values import ConfigError, split_list
+from klamm.system.tcp import LOOPBACK_HOSTS
+
+__all__ = [
+    "Design", "NewNode", "Wishes", "commands", "design", "ensure_running", "failure", "forget_old_controllers", "read",
+    "write",
+]  # fmt: skip
+
+_FREE_PORTS: Final = range(10_000, 30_000)
+"""Below those that systems give to outgoing connections, which could take the port of a stopped node."""
+_REPLICA_COUNTS: Final = {
+    "default.replication.factor": 1,
+    "min.insync.replicas": 1,
+    "offsets.topic.replication.factor": 3,
+    "transaction.state.log.replication.factor": 3,
+    "transaction.state.log.min.isr": 2,
+    "share.coordinator.state.topic.replication.factor": 3,
+    "share.coordinator.state.topic.min.isr": 2,
+}
+"""With Kafka's defaults."""
+
+
+def design(client: Client, state: ClusterState, old_ids: Collection[int], wishes: Wishes) -> Design:
+    """The new nodes for the nodes `old_ids`. It has none if an obstacle leaves nothing to design."""
+    result = Design(state.cluster_id)
+    old = [node for node in state.nodes if node.node_id in old_ids]
+    described = {}
+    for node in (node for node in old if BROKER in node.roles):
+        try:
+            name = str(node.node_id)
+            described[node.node_id] = client.run(configs.describe_configs(configs.BROKER, [name], with_synonyms=True))[
+                name
+            ]
+        except KafkaError as error:
+            result.refuse(f"cannot read the settings of broker {node.node_id} ({error}): it must run, and allow that")
+    if result.obstacles or not described:
+        return result
+    models = inherited(described, state, wishes, result)
+    first = next(node for node in old if node.node_id in models)
+    result.client_listener = _client_listener(first, models[first.node_id])
+    result.old_controllers = [
+        address_text(*address) for text in state.quorum.addresses.values() if (address := parse_address(text))
+    ]
+    roles = _roles(old, max(node.node_id for node in state.nodes) + 1, wishes)
+    hosts = _hosts(first, len(roles), wishes)
+    _check_reach(hosts, result)
+    placed = _place(roles, hosts, list(models.values()), wishes, result)
+    _describe_replicas(placed, wishes, result)
+    for node_id in sorted({int(name.partition(":")[0]) for name in wishes.overrides if ":" in name} - placed.keys()):
+        result.refuse(f"--override names node {node_id}, but the new nodes are {', '.join(map(str, placed))}")
+    if any(node.roles == [CONTROLLER] for node in old):
+        result.note("clients cannot read the settings of separate controllers: all new nodes get those of the brokers")
+    try:
+        placed = {node_id: settings | wishes.overrides_of(node_id) for node_id, settings in placed.items()}
+        nodes = [node_of(node_id, settings, wishes, result.client_listener) for node_id, settings in placed.items()]
+    except ValueError as error:
+        result.refuse(str(error))
+        return result
+    # Nodes join through the old controllers, and find the new ones after these have left.
+    new = [address_text(*node.controller_listener[1:]) for node in nodes if node.controller_listener]
+    for node_id, settings in placed.items():
+        settings.setdefault(BOOTSTRAP, ",".join([*new, *result.old_controllers]))
+        if not result.obstacles:
+            _validate(node_id, settings, wishes, result)
+    result.nodes = nodes
+    return result
+
+
+def _client_listener(broker: NodeState, settings: Settings) -> str:
+    """The name of the listener at which the command has reached a broker."""
+    bound = addresses_in(settings.get(LISTENERS, ""))
+    names = [name for name in bound if name not in split_list(settings[CONTROLLER_NAMES].upper())] or ["PLAINTEXT"]
+    addresses = bound | addresses_in(settings.get(ADVERTISED, ""))
+    port = int(broker.address.rpartition(":")[2])
+    return next((name for name in names if name in addresses and addresses[name].port == port), names[0])
+
+
+def _roles(old: Sequence[NodeState], first_id: int, wishes: Wishes) -> dict[int, list[str]]:
+    brokers = wishes.brokers or sum(BROKER in node.roles for node in old)
+    controllers = sum(CONTROLLER in node.roles for node in old)
+    has_separate = any(node.roles == [CONTROLLER] for node in old)
+    separate = controllers * has_separate if wishes.controllers is None else wishes.controllers
+    combined = 0 if separate else brokers if wishes.brokers else controllers
+    roles = [[BROKER, CONTROLLER] if index < combined else [BROKER] for index in range(brokers)]
+    return dict(enumerate(roles + [[CONTROLLER]] * separate, first_id))
+
+
+def _hosts(broker: NodeState, count: int, wishes: Wishes) -> list[str]:
+    """By default this machine, by the name that the old broker has if it runs here."""
+    host = broker.address.rpartition(":")[0].strip("[]")
+    hosts = wishes.hosts or [host if _is_here(host) else socket.getfqdn()]
+    return list(itertools.islice(itertools.cycle(hosts), count))
+
+
+def _is_here(host: str) -> bool:
+    return is_free(host, 0)
+
+
+def _check_reach(hosts: Sequence[str], result: Design) -> None:
+    remote = [host for host in hosts if not _is_here(host)]
+    hidden = [each for each in result.old_controllers if each.rpartition(":")[0].strip("[]") in LOOPBACK_HOSTS]
+    if remote and hidden:
+        result.refuse(
+            f"a node on {remote[0]} cannot reach the controller at {hidden[0]}: start the old nodes with `listeners` "
+            "on addresses of the network, or hand over to nodes on this machine first"
+        )
+
+
+def _place(
+    roles: Mapping[int, list[str]], hosts: Sequence[str], models: Sequence[Settings], wishes: Wishes, result: Design
+) -> dict[int, Settings]:
+    """The settings of each node: those of an old broker, with its own id, addresses and directories."""
+    ports = {host: _ports(host, wishes, result) for host in hosts}
+    local = _ports(next((host for host in hosts if _is_here(host)), ""), wishes, result)
+    ports |= {host: local for host in hosts if _is_here(host)}
+    nodes = list(zip(roles, hosts, itertools.cycle(models), strict=False))
+    # Brokers get consecutive ports for their clients.
+    first = {node_id: next(ports[host]) for node_id, host, _ in nodes}
+    placed = {}
+    for node_id, host, model in nodes:
+        old = addresses_in(model.get(LISTENERS, "PLAINTEXT://:9092"))
+        for_controllers = split_list(model[CONTROLLER_NAMES].upper())
+        names = [name for name in old if name not in for_controllers] if BROKER in roles[node_id] else []
+        names.sort(key=lambda name: name != result.client_listener)
+        names += for_controllers if CONTROLLER in roles[node_id] else ()
+        new = {name: Address(host, next(ports[host]) if index else first[node_id]) for index, name in enumerate(names)}
+        # A listener is no more open than it was.
+        bound = {
+            name: Address(old[name].host, port)
+            for name, (_, port) in new.items()
+            if name in old and (old[name].host in ANY_HOST or (old[name].host in LOOPBACK_HOSTS and not wishes.hosts))
+        }
+        advertised = new | {name: address for name, address in bound.items() if address.host in LOOPBACK_HOSTS}
+        count = len(split_list(model.get("log.dirs", ""))) if BROKER in roles[node_id] else 1
+        folders = ["data"] if count < 2 else [f"data-{number + 1}" for number in range(count)]
+        placed[node_id] = {
+            "process.roles": ",".join(roles[node_id]),
+            "node.id": str(node_id),
+            LISTENERS: _listed(new | bound),
+            ADVERTISED: _listed(advertised),
+            "log.dirs": ",".join(str(folder_of(wishes, node_id) / name) for name in folders),
+            **{name: text for name, text in model.items() if name not in PLACE},
+        }
+    return placed
+
+
+def _listed(addresses: Mapping[str, Address]) -> str:
+    return ",".join(f"{name}://{address_text(*address)}" for name, address in addresses.items())
+
+
+def _ports(host: str, wishes: Wishes, result: Design) -> Iterator[int]:
+    """The ports for one machine. Free ones depend on the folder, so a dry run shows those of the real one."""
+    is_here = _is_here(host)
+    if wishes.is_local and not is_here:
+        result.refuse(f"--start starts nodes on this machine, and {host} is not one of its addresses")
+    if wishes.port is None and is_here:
+        start = _FREE_PORTS[zlib.crc32(bytes(wishes.directory)) % len(_FREE_PORTS)]
+        yield from (port for port in range(start, PORT_MAX) if is_free(host, port))
+    for port in itertools.count(wishes.port or DEFAULT_PORT):
+        if is_here and not (port <= PORT_MAX and is_free(host, port)):
+            result.refuse(f"port {port} of {host} is not free: choose another --port")
+        yield min(port, PORT_MAX)
+
+
+def _describe_replicas(placed: Mapping[int, Settings], wishes: Wishes, result: Design) -> None:
+    """Lower the numbers of replicas that the new brokers cannot have, and name those that use too few of them."""
+    brokers = sum(BROKER in settings["process.roles"] for settings in placed.values())
+    single = []
+    for name, default in _REPLICA_COUNTS.items():
+        for settings in placed.values() if name not in wishes.overrides else ():
+            count = int(settings.get(name, default))
+            if (factor := wishes.replication_factor) is not None:
+                settings[name] = str(factor if name.endswith("factor") else min(max(count, default), factor))
+            elif count > brokers:
+                settings[name] = str(brokers)
+                result.note(f"{name} becomes {brokers} instead of {count}: there are no more new brokers")
+            elif count == 1 < brokers and name.endswith("factor") and name not in single:
+                single.append(name)
+    if single:
+        result.note(
+            f"new topics still get one replica, although there are {brokers} brokers: --override changes "
+            f"{', '.join(single)}"
+        )
+
+
+def _validate(node_id: int, settings: Settings, wishes: Wishes, result: Design) -> None:
+    """klamm checks settings as Kafka does. Only Kafka can have plugins, with their classes and settings."""
+    checked = {name: text for name, text in settings.items() if not name.startswith("config.providers")}
+    try:
+        BrokerConfig.load(overrides=checked)
+    except ConfigError as error:
+        is_plugin = isinstance(error, UnservedError) or (
+            isinstance(error, UnknownConfigError) and error.name in wishes.old_settings
+        )
+        if not (is_plugin and wishes.engine == KAFKA):
+            cause = str(error).replace(" (command line)", "")
+            result.refuse(f"node {node_id} would not start: {cause}. --override changes a setting")

@@ -1,0 +1,133 @@
+"""The settings that the new nodes take over: what is in effect on the old brokers, as far as the new engine has it."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from klamm.client import configs
+from klamm.client.cluster import ClusterState
+from klamm.handover.hidden_settings import hidden_values
+from klamm.handover.wishes import KAFKA, KLAMM, Design, Wishes
+from klamm.server.config import foreign, no_effect
+from klamm.server.config.authorizer_settings import ACL_AUTHORIZERS, CLASS_NAME, STANDARD_AUTHORIZER
+from klamm.server.config.definitions import BROKER, BROKER_QUOTA, broker_key, definitions
+from klamm.server.config.keys import Required
+from klamm.server.config.local_cluster import AUTO_JOIN
+from klamm.server.config.values import render, split_list
+
+Settings = dict[str, str]
+
+PLACE: Final = frozenset({
+    "process.roles", "node.id", "broker.id", "listeners", "advertised.listeners", "log.dirs", "log.dir",
+    "metadata.log.dir", "cordoned.log.dirs", "controller.quorum.voters", "controller.quorum.bootstrap.servers",
+    AUTO_JOIN,
+})  # fmt: skip
+"""They say who and where a node is, so no other node can take them over."""
+_INTERNAL_TOPICS: Final = {
+    "__consumer_offsets": "offsets.topic.num.partitions",
+    "__transaction_state": "transaction.state.log.num.partitions",
+    "__share_group_state": "share.coordinator.state.topic.num.partitions",
+}
+_MUST_AGREE: Final = re.compile(
+    r"log\.retention\.(ms|minutes|hours|bytes)|log\.cleanup\.policy|offsets\.retention\.minutes|authorizer\.class\.name"
+    r"|(.*\.)?ssl\.client\.auth|.*\.num\.partitions"
+)
+"""A partition that moves to a broker with another value would lose records or protection."""
+_STATIC_SOURCE: Final = 4
+
+
+def inherited(
+    described: Mapping[int, Sequence[configs.Setting]], state: ClusterState, wishes: Wishes, design: Design
+) -> dict[int, Settings]:
+    """Old broker -> its settings for a new node, with those of PLACE as they are. `described` has the synonyms."""
+    counts = Counter(partition.topic for partition in state.partitions)
+    # The coordinator of a group is computed from the setting, so it must match the topic.
+    actual = {name: str(counts[topic]) for topic, name in _INTERNAL_TOPICS.items() if topic in counts}
+    result = {}
+    for node_id, entries in described.items():
+        own = _own(node_id, entries, design)
+        own = {name: text for name, text in own.items() if _is_wanted(name, text, wishes, design)}
+        shown = {name: text for name, text in own.items() if text is not None}
+        settings = shown | hidden_values(sorted(own.keys() - shown.keys()), shown, state, wishes, design) | actual
+        if settings.get(CLASS_NAME) in ACL_AUTHORIZERS:
+            settings[CLASS_NAME] = STANDARD_AUTHORIZER
+        result[node_id] = dict(sorted(_with_absolute_paths(settings, wishes, design).items()))
+    _compare(result, wishes, design)
+    if wishes.engine == KLAMM:
+        for sentence in no_effect.warnings(next(iter(result.values()))):
+            design.note(f"in klamm, {sentence}")
+    return result
+
+
+def _own(node_id: int, entries: Sequence[configs.Setting], design: Design) -> dict[str, str | None]:
+    """What a broker has for itself; None if the value is hidden. Dynamic defaults are in the metadata, and stay."""
+    own: dict[str, str | None] = {}
+    for entry in entries:
+        layers = {each.source: each.value for each in reversed(entry.synonyms) if each.name == entry.name}
+        key = definitions(BROKER).get(entry.name)
+        if configs.BROKER_SOURCE in layers:
+            own[entry.name] = layers[configs.BROKER_SOURCE]
+            if layers.get(configs.BROKER_DEFAULT_SOURCE, own[entry.name]) != own[entry.name]:
+                design.refuse(
+                    f"broker {node_id} has its own dynamic {entry.name}, and the dynamic default of all brokers would "
+                    "override it on a new node: delete one of the two with kafka-configs"
+                )
+        elif _STATIC_SOURCE in layers or (entry.config_source == _STATIC_SOURCE and not entry.synonyms):
+            own[entry.name] = layers.get(_STATIC_SOURCE, entry.value)
+        elif key is not None and not isinstance(key.default, Required) and entry.name not in PLACE:
+            default = layers.get(configs.DEFAULT_SOURCE)
+            if default and default != render(key.default, key.type):  # that of an older release of Kafka
+                own[entry.name] = default
+    return own
+
+
+def _is_wanted(name: str, text: str | None, wishes: Wishes, design: Design) -> bool:
+    key, reason = broker_key(name), ""
+    if name in definitions(BROKER_QUOTA):
+        reason = "it can only be set dynamically"
+    elif key is None and foreign.warning_for(name) != "":
+        if wishes.engine == KLAMM or name not in wishes.old_settings:
+            reason = "it is not a setting of Kafka 4"
+    elif wishes.engine == KAFKA and name != CLASS_NAME and _names_plugin(name, text or ""):
+        reason = f"Kafka does not start without the class {text}; if it has the class, use --override"
+    if reason and name not in wishes.overrides:
+        design.note(f"{name} stays behind: {reason}")
+    return not reason
+
+
+def _names_plugin(name: str, text: str) -> bool:
+    is_class = re.search(r"class(\.name)?$|\.reporters$", name) is not None
+    return is_class and any(not each.startswith(("org.apache.kafka.", "kafka.")) for each in split_list(text))
+
+
+def _with_absolute_paths(settings: Settings, wishes: Wishes, design: Design) -> Settings:
+    """A new node has another working directory, and may be on another machine."""
+    result = dict(settings)
+    for name, path in settings.items():
+        if not name.endswith("store.location") or not path or name in wishes.overrides:
+            continue
+        result[name] = os.path.abspath(path)
+        if wishes.hosts and not wishes.is_local:
+            design.note(
+                f"each new node needs the file {result[name]} ({name}); certificates must be valid for its host"
+            )
+        elif not os.path.isfile(path):
+            design.refuse(f"{name} is {path}, and there is no such file here: use --override {name}=FILE")
+    return result
+
+
+def _compare(settings: Mapping[int, Settings], wishes: Wishes, design: Design) -> None:
+    for name in sorted({name for each in settings.values() for name in each} - PLACE - wishes.overrides.keys()):
+        values = {node_id: each.get(name, "the default") for node_id, each in settings.items()}
+        if len(set(values.values())) > 1:
+            listed = ", ".join(f"{text} on {node_id}" for node_id, text in values.items())
+            key = broker_key(name)
+            start = f"{name} differs between the brokers" + ("" if key is None or key.is_sensitive else f" ({listed})")
+            if _MUST_AGREE.fullmatch(name):
+                design.refuse(f"{start}: choose one value with --override {name}=VALUE")
+            else:
+                design.note(f"{start}: the new brokers get the values in the same order")
