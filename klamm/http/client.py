@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final, cast
 
 import h11
 
@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
     from klamm.runtime.clock import Clock
     from klamm.runtime.network import Network
+
+CONNECT_MS: Final = 3000.0
 
 
 class NotSentError(OSError):
@@ -36,6 +38,8 @@ class HttpClient:
         exchange = _Exchange(f"[{host}]:{port}" if ":" in host else f"{host}:{port}", request)
         timer = self._clock.call_later(self._timeout_ms, exchange.time_out)
         exchange.reply.then(lambda _: timer.cancel())
+        connect_timer = self._clock.call_later(CONNECT_MS, exchange.require_connection)
+        exchange.reply.then(lambda _: connect_timer.cancel())
         connecting = asyncio.ensure_future(self._connect(exchange, host, port))
         self._connecting.add(connecting)
         connecting.add_done_callback(self._connecting.discard)
@@ -86,6 +90,11 @@ class _Exchange(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.reply.resolve(ConnectionError(f"{self._address} closed the connection without a response"))
+
+    def require_connection(self) -> None:
+        """A firewall can drop the packets to a port without a listener."""
+        if self._transport is None:
+            self.reply.resolve(NotSentError(f"{self._address} has not accepted the connection in time"))
 
     def time_out(self) -> None:
         self.reply.resolve(TimeoutError(f"{self._address} has not responded in time"))

@@ -208,6 +208,10 @@ class Driver(Generic[Rec]):
             raise KafkaError(self._closed)
         return self._run(command)
 
+    def continue_at(self, end_offset: int) -> None:
+        """Others have appended up to `end_offset`, and the machine has applied it: responses wait for that, too."""
+        self._end = end_offset
+
     @property
     def timers(self) -> Timers[Hashable, Command | KeyedCommand]:
         """Those that commands have set."""

@@ -1,4 +1,4 @@
-"""Forwards requests to the primary, the registry of the broker that leads `_schemas`."""
+"""Forwards requests to the primary, the registry of the broker that leads `_schemas`, if it has one."""
 
 from __future__ import annotations
 
@@ -20,9 +20,14 @@ if TYPE_CHECKING:
 
 FORWARDED: Final = "x-forward"
 """The header of forwarded requests, as in Confluent's registry. They are not forwarded again."""
+SENDER: Final = "x-klamm-node"
+"""The node that has forwarded a request. If the leader is on the same machine, the guessed port can be its own."""
+ABSENT_MS: Final = 30_000.0
+"""For how long a leader is assumed to have no registry, unless the leader epoch changes."""
 WAIT_MS: Final = 15_000.0
 """How long a request waits for a primary, such as during an election."""
 RETRY_MS: Final = 20.0
+_LOOP_DETECTED: Final = 508
 HERE: Final = Address("", 0)
 """The address of this node."""
 
@@ -36,36 +41,60 @@ def _can_repeat(request: Request, result: Response | Exception) -> bool:
     if isinstance(result, Response):
         codes = (NO_PRIMARY, FORWARDING_FAILED) if is_idempotent else (NO_PRIMARY,)
         return result.status == 500 and any(b'"error_code":%d' % code in result.body for code in codes)
-    return isinstance(result, NotSentError) or (isinstance(result, ConnectionError) and is_idempotent)
+    return isinstance(result, ConnectionError) and is_idempotent
+
+
+def _is_absent(result: Response | Exception) -> bool:
+    """Whether a forwarded request has reached no other registry."""
+    return result.status == _LOOP_DETECTED if isinstance(result, Response) else isinstance(result, NotSentError)
 
 
 class Forwarding:
-    """A step of the HTTP server. `primary` returns an address, `HERE`, or None if the topic has no leader yet."""
+    """A step of the HTTP server. `primary` returns an address, `HERE`, or None if the topic has no leader yet.
 
-    def __init__(self, primary: Callable[[], Address | None], client: HttpClient, clock: Clock) -> None:
-        self._primary, self._client, self._clock = primary, client, clock
+    This node serves a request itself if nothing listens at that address, as with a Kafka node.
+    """
+
+    def __init__(
+        self,
+        node_id: int,
+        primary: Callable[[], Address | None],
+        leader_epoch: Callable[[], int],
+        client: HttpClient,
+        clock: Clock,
+    ) -> None:
+        self._node_id, self._primary, self._leader_epoch = str(node_id), primary, leader_epoch
+        self._client, self._clock = client, clock
+        self._absent_epoch, self._absent_until_ms = -1, 0.0
 
     def __call__(self, request: Request, following: Handler) -> Response | Reply[Response]:
         if FORWARDED in request.headers:
             if self._primary() is HERE:
                 return following(request)
+            if request.headers.get(SENDER) == self._node_id:
+                return Response(_LOOP_DETECTED)
             return error_response(NO_PRIMARY, "this node is not the primary of the Schema Registry")
         reply: Reply[Response] = Reply()
-        request = request._replace(headers={**request.headers, FORWARDED: "true"})
+        request = request._replace(headers={**request.headers, FORWARDED: "true", SENDER: self._node_id})
         self._forward(request, following, reply, self._clock.monotonic_ms() + WAIT_MS)
         return reply.result() if reply.is_resolved else reply
 
     def _forward(self, request: Request, following: Handler, reply: Reply[Response], deadline_ms: float) -> None:
-        address = self._primary()
+        address, epoch = self._primary(), self._leader_epoch()
         if address is None:
             if self._clock.monotonic_ms() < deadline_ms:
                 self._clock.call_later(RETRY_MS, partial(self._forward, request, following, reply, deadline_ms))
             else:
                 reply.resolve(error_response(NO_PRIMARY, "the topic _schemas has no leader"))
             return
+        if epoch == self._absent_epoch and self._clock.monotonic_ms() < self._absent_until_ms:
+            address = HERE
 
         def responded(result: Response | Exception) -> None:
-            if _can_repeat(request, result) and self._clock.monotonic_ms() < deadline_ms:
+            if address is not HERE and _is_absent(result):
+                self._absent_epoch, self._absent_until_ms = epoch, self._clock.monotonic_ms() + ABSENT_MS
+                self._forward(request, following, reply, deadline_ms)
+            elif _can_repeat(request, result) and self._clock.monotonic_ms() < deadline_ms:
                 self._clock.call_later(RETRY_MS, partial(self._forward, request, following, reply, deadline_ms))
             elif isinstance(result, Response) and result.status in (401, 403) and address is not HERE:
                 message = f"The primary refuses the requests of this node: give all nodes the same {VARIABLE}"

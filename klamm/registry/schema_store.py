@@ -14,7 +14,7 @@ from klamm.log.machine import Driver
 from klamm.registry.errors import SCHEMA_TOO_LARGE, RegistryError
 from klamm.registry.operations import Operations, Result
 from klamm.registry.records import RegistryRecord
-from klamm.registry.schemas_log import SchemasLog, load
+from klamm.registry.schemas_log import SchemasLog
 from klamm.registry.state import RegistryState
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Lane
@@ -40,6 +40,15 @@ MANY_SUBJECTS: Final = 500
 _RETRY_MS: Final = 1000.0
 
 
+def size_error(body_bytes: int, batch_bytes_max: int) -> RegistryError | None:
+    """The error for a request that is too large to be parsed."""
+    bytes_max = _BODY_FACTOR * max(batch_bytes_max, _RECORD_BYTES)
+    if body_bytes <= bytes_max:
+        return None
+    hint = f"a request can have up to {bytes_max} bytes: raise max.message.bytes of the topic _schemas"
+    return RegistryError(SCHEMA_TOO_LARGE, f"The schema is too large; {hint}")
+
+
 class _Waiting(NamedTuple):
     command: Command
     is_long: bool
@@ -52,10 +61,12 @@ class _Led:
 
     def __init__(self, partition: CoordinatorPartition, cluster_id: str) -> None:
         self.partition = partition
+        self.log = SchemasLog(partition)
         self.state = RegistryState()
         self.operations = Operations(self.state, cluster_id)
         self.driver: Driver[RegistryRecord] | None = None
         """None until the log is loaded."""
+        self.is_loading = True
 
 
 class SchemaStore:
@@ -111,7 +122,8 @@ class SchemaStore:
         # Whatever its size, a schema can refer to large ones, need many comparisons, or import a library.
         is_long = parses or body_bytes > LONG_BYTES
         is_long |= reads_all and led is not None and len(led.state.subjects) > MANY_SUBJECTS
-        if not (is_long or self._waiting or self._is_deciding or led is None or led.driver is None):
+        if not (is_long or self._waiting or self._is_deciding or led is None or self._is_behind(led)):
+            assert led.driver is not None
             operations, now_ms = led.operations, self._runtime.kafka_clock.time_ms()
             return led.driver.execute(lambda: command(operations, now_ms))
         waiting = _Waiting(command, is_long, body_bytes, Reply())
@@ -121,6 +133,9 @@ class SchemaStore:
         self._continue()
         return waiting.reply
 
+    def _is_behind(self, led: _Led) -> bool:
+        return led.is_loading or led.log.has_unread_records()
+
     def _expire(self, waiting: _Waiting) -> None:
         if waiting in self._waiting and not self.is_active:
             self._waiting.remove(waiting)
@@ -128,12 +143,14 @@ class SchemaStore:
 
     def _continue(self) -> None:
         """Execute the waiting commands, up to a long one."""
-        while self._waiting and not self._is_deciding and self._led is not None and self._led.driver is not None:
-            waiting, led = self._waiting.popleft(), self._led
-            bytes_max = _BODY_FACTOR * max(led.partition.batch_bytes_max, _RECORD_BYTES)
-            if waiting.body_bytes > bytes_max:
-                hint = f"a request can have up to {bytes_max} bytes: raise max.message.bytes of the topic _schemas"
-                waiting.reply.resolve(RegistryError(SCHEMA_TOO_LARGE, f"The schema is too large; {hint}"))
+        while self._waiting and not self._is_deciding and (led := self._led) is not None and not led.is_loading:
+            if led.log.has_unread_records():
+                led.is_loading = True
+                self._lane.do(self._load(led))
+                return
+            waiting = self._waiting.popleft()
+            if error := size_error(waiting.body_bytes, led.partition.batch_bytes_max):
+                waiting.reply.resolve(error)
             elif waiting.is_long:
                 self._decide(waiting, led)
                 return
@@ -152,6 +169,8 @@ class SchemaStore:
                 waiting.reply.resolve(decision)
             elif led is not self._led:
                 waiting.reply.resolve(KafkaError(errors.NOT_COORDINATOR, "the leader of _schemas has changed"))
+            elif led.log.has_unread_records():
+                self._waiting.appendleft(waiting)
             else:
                 self._finish(waiting, led, lambda: decision)
             self._continue()
@@ -171,19 +190,22 @@ class SchemaStore:
             waiting.reply.resolve(result)
 
     def _load(self, led: _Led) -> Iterator[None]:
-        offset = 0
-        loading = load(led.state, led.partition)
+        loading = led.log.load(led.state)
         while led is self._led:
             try:
-                offset = next(loading)
+                next(loading)
             except StopIteration:
-                driver = Driver(led.state, SchemasLog(led.partition), self._clock, offset, timeout_ms=COMMIT_MS)
-                led.driver = driver
+                led.driver = led.driver or Driver(led.state, led.log, self._clock, timeout_ms=COMMIT_MS)
+                led.driver.continue_at(led.log.end_offset)
+                led.is_loading = False
                 self._continue()
                 return
             except (KafkaError, ProtocolError, OSError) as error:
                 log.error("cannot load _schemas, the Schema Registry is not available; retrying: %s", error)
-                self._retry = self._clock.call_later(_RETRY_MS, lambda: self._reload(led))
+                if led.driver is not None:
+                    self.on_resigned()
+                    led = self._led = _Led(led.partition, self._cluster_id)
+                self._retry = self._clock.call_later(_RETRY_MS, partial(self._reload, led))
                 return
             yield
 

@@ -20,6 +20,25 @@ log = logging.getLogger(__name__)
 
 _READ_BYTES: Final = 262144
 _RECORDS_PER_STEP: Final = 50
+_FIRST_PRODUCER_ID: Final = 1 << 62
+"""No controller gives out ids that high."""
+
+
+def next_batch(records: Sequence[RegistryRecord], end_offset: int) -> bytes:
+    """The batch of a command that was decided on the log up to `end_offset`.
+
+    Its producer id stands for that offset, and its sequence number is 0. Any leader, also a Kafka node, therefore
+    appends only one batch for each offset, and no two nodes can give out the same id of a schema.
+    """
+    rows = [record.encode(offset) for offset, record in enumerate(records)]
+    return build_batch(rows, producer_id=_FIRST_PRODUCER_ID + end_offset, producer_epoch=0, base_sequence=0)
+
+
+def refusal(error: KafkaError) -> KafkaError:
+    """The error of a command whose batch the leader has refused."""
+    if error.code in (errors.MESSAGE_TOO_LARGE, errors.RECORD_LIST_TOO_LARGE):
+        return BatchTooLargeError(error.code, "the schema is larger than max.message.bytes of the topic _schemas")
+    return error
 
 
 class SchemasLog:
@@ -27,16 +46,35 @@ class SchemasLog:
 
     def __init__(self, partition: CoordinatorPartition) -> None:
         self._partition = partition
+        self.end_offset = partition.log_start_offset
+        """The offset after the records that have been loaded or appended."""
+
+    def has_unread_records(self) -> bool:
+        """Whether others have appended, such as a node that did not reach this registry."""
+        try:
+            return bool(self._partition.read(self.end_offset, 1))
+        except KafkaError:
+            return True  # loading reports it
+
+    def load(self, state: RegistryState) -> Iterator[None]:
+        """Apply the unread records in short steps. Raises KafkaError or ProtocolError."""
+        while data := self._partition.read(self.end_offset, _READ_BYTES):
+            for batch in batches(data):
+                if not batch.is_control:
+                    for count, record in enumerate(iter_records(batch), 1):
+                        if record.offset >= self.end_offset:
+                            apply_record(state, record)
+                        if count % _RECORDS_PER_STEP == 0:
+                            yield
+                self.end_offset = batch.next_offset
+            yield
 
     def append(self, records: Sequence[RegistryRecord]) -> int:
-        rows = [record.encode(offset) for offset, record in enumerate(records)]
         try:
-            return self._partition.append(build_batch(rows))[1] + 1
+            self.end_offset = self._partition.append(next_batch(records, self.end_offset))[1] + 1
         except KafkaError as error:
-            if error.code in (errors.MESSAGE_TOO_LARGE, errors.RECORD_LIST_TOO_LARGE):
-                hint = "the schema is larger than max.message.bytes of the topic _schemas"
-                raise BatchTooLargeError(error.code, hint) from None
-            raise
+            raise refusal(error) from None
+        return self.end_offset
 
     @property
     def high_watermark(self) -> int:
@@ -46,23 +84,8 @@ class SchemasLog:
         self._partition.on_high_watermark(callback)
 
 
-def load(state: RegistryState, partition: CoordinatorPartition) -> Iterator[int]:
-    """Apply the whole log in short steps. Yields the next offset. Raises KafkaError or ProtocolError."""
-    offset = partition.log_start_offset
-    while data := partition.read(offset, _READ_BYTES):
-        for batch in batches(data):
-            if not batch.is_control:
-                for count, record in enumerate(iter_records(batch), 1):
-                    if record.offset >= offset:
-                        _apply(state, record)
-                    if count % _RECORDS_PER_STEP == 0:
-                        yield offset
-            offset = batch.next_offset
-        yield offset
-    yield offset
-
-
-def _apply(state: RegistryState, record: Record) -> None:
+def apply_record(state: RegistryState, record: Record) -> None:
+    """Apply a record of the topic, or skip it with a warning."""
     try:
         decoded = decode_record(record)
     except (ValueError, RecursionError) as error:

@@ -26,12 +26,14 @@ from klamm.server.http_services import HttpService
 from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
 from klamm.server.security.permissions import Operation, Resource, ResourceType
 from klamm.server.topic_creation import schemas_topic
+from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from klamm.kproto.schema import Message
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
+    from klamm.registry.remote_store import RemoteStore
     from klamm.runtime.clock import Timer
     from klamm.runtime.network import Network
     from klamm.runtime.reply import Reply
@@ -79,10 +81,11 @@ class RegistryService(HttpService):
         self._port = 0
         self._partitions = 1
         self._store = SchemaStore(broker.runtime, broker.cluster_id)
-        forwarding = Forwarding(
-            self._primary, HttpClient(network, broker.clock, _FORWARD_MS, own_headers), broker.clock
-        )
+        self._remote: RemoteStore | None = None
+        client = HttpClient(network, broker.clock, _FORWARD_MS, own_headers)
+        forwarding = Forwarding(broker.node_id, self._primary, self._leader_epoch, client, broker.clock)
         self._api = RegistryApi(self._store)
+        self._remote_api = self._api
         self._handler = pipeline([forwarding], self._serve)
         self._is_open = self._is_preparing = False
         broker.settings.always_compacted.add(TOPIC)
@@ -128,6 +131,12 @@ class RegistryService(HttpService):
         if self._retry is not None:
             self._retry.cancel()
         self._store.close()
+        if self._remote is not None:
+            self._remote.close()
+
+    def _leader_epoch(self) -> int:
+        topic = self._broker.metadata.image.topics.by_name.get(TOPIC)
+        return -1 if topic is None else topic.partitions[0].leader_epoch
 
     def _primary(self) -> Address | None:
         """The registry of the broker that leads the topic; None if it has no leader."""
@@ -143,7 +152,7 @@ class RegistryService(HttpService):
         return None if endpoint is None else Address(endpoint.host, self._port)
 
     def _serve(self, request: Request) -> Response | Reply[Response]:
-        """On the primary. It reads only partition 0, so it could give out the id of a schema in another one again."""
+        """In this node. It reads only partition 0, so it could give out the id of a schema in another one again."""
         topic = self._broker.metadata.image.topics.by_name.get(TOPIC)
         for index in range(1, 0 if topic is None else len(topic.partitions)):
             other = self._broker.log_dirs.get(TOPIC, index)
@@ -153,7 +162,15 @@ class RegistryService(HttpService):
                     f"{TOPIC}-{index} has records, but the Schema Registry reads only {TOPIC}-0: save the records "
                     "of all partitions, delete the topic, and produce them to a new one with a single partition",
                 )
-        return self._api(request)
+        if self._primary() is HERE:
+            return self._api(request)
+        if self._remote is None:
+            with importing():
+                from klamm.registry.remote_store import RemoteStore
+
+            self._remote = RemoteStore(self._broker, self._leader_epoch)
+            self._remote_api = RegistryApi(self._remote)
+        return self._remote_api(request)
 
     def _prepare_topic(self) -> None:
         """Create the topic, or end its deletion of old records, which would go on in a start without the registry."""

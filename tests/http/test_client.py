@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
-from klamm.http.client import HttpClient, NotSentError
+from klamm.http.client import CONNECT_MS, HttpClient, NotSentError
 from klamm.http.message import Request, Response
 from klamm.http.server import HttpServer
 from klamm.runtime.clock import SystemClock
@@ -50,6 +50,16 @@ async def test_the_host_header_of_an_ipv6_address() -> None:
     while not written:
         await asyncio.sleep(0)
     assert b"host: [::1]:9021\r\n" in written[0].lower()
+
+
+async def test_a_connection_that_is_never_accepted_counts_as_none() -> None:
+    class SilentNetwork(TcpNetwork):
+        async def connect(self, factory: Callable[[], asyncio.BaseProtocol], host: str, port: int) -> None:
+            clock.advance(CONNECT_MS)
+
+    clock = FakeClock()
+    with pytest.raises(NotSentError, match="has not accepted the connection"):
+        await HttpClient(SilentNetwork(), clock, 10_000).send("127.0.0.1", 9021, Request("GET", "/")).future()
 
 
 async def test_no_connection() -> None:

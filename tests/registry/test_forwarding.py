@@ -10,7 +10,7 @@ import pytest
 from klamm.http.client import NotSentError
 from klamm.http.message import Request, Response
 from klamm.registry.api import error_response
-from klamm.registry.forwarding import HERE, RETRY_MS, WAIT_MS, Forwarding
+from klamm.registry.forwarding import ABSENT_MS, HERE, RETRY_MS, WAIT_MS, Forwarding
 from klamm.runtime.reply import Reply
 from klamm.server.config.addresses import Address
 from tests.clock import FakeClock
@@ -33,8 +33,9 @@ class Client:
 class Node:
     def __init__(self, primary: Address | None) -> None:
         self.primary, self.clock = primary, FakeClock()
+        self.epoch = 0
         self.client: Any = Client()
-        self.step = Forwarding(lambda: self.primary, self.client, self.clock)
+        self.step = Forwarding(1, lambda: self.primary, lambda: self.epoch, self.client, self.clock)
 
     def request(self, method: str = "POST", **headers: str) -> Response | Reply[Response]:
         return self.step(Request(method, "/subjects", headers=headers), lambda request: LOCAL)
@@ -52,7 +53,7 @@ def test_others_forward() -> None:
     node = Node(OTHER)
     response = node.request(accept="a")
     ((host, port, request, reply),) = node.client.sent
-    assert (host, port, request.headers) == ("other", 8081, {"accept": "a", "x-forward": "true"})
+    assert (host, port, request.headers) == ("other", 8081, {"accept": "a", "x-forward": "true", "x-klamm-node": "1"})
     reply.resolve(Response(409, b"from there"))
     assert isinstance(response, Reply)
     assert response.result() == Response(409, b"from there")
@@ -69,14 +70,30 @@ def test_forwarded_requests_are_not_forwarded_again() -> None:
 def test_a_request_without_effect_is_sent_to_the_next_primary() -> None:
     node = Node(OTHER)
     response = node.request()
+    node.epoch += 1
     node.client.sent[0][3].resolve(NotSentError("refused"))
-    node.clock.advance(RETRY_MS)
     node.client.sent[1][3].resolve(error_response(50004, "not the primary"))
     node.primary = HERE
     node.clock.advance(RETRY_MS)
     assert isinstance(response, Reply)
     assert response.result() == LOCAL
     assert len(node.client.sent) == 2
+
+
+@pytest.mark.parametrize("is_own_port", [False, True])
+def test_a_node_serves_requests_itself_while_the_leader_has_no_registry(is_own_port: bool) -> None:
+    node = Node(OTHER)
+    first = node.request("DELETE")
+    ((_, _, request, reply),) = node.client.sent
+    reply.resolve(node.request(**request.headers) if is_own_port else NotSentError("refused"))
+    assert isinstance(first, Reply)
+    assert (first.result(), node.request(), len(node.client.sent)) == (LOCAL, LOCAL, 1)
+    node.clock.advance(ABSENT_MS)
+    node.request()
+    node.client.sent[1][3].resolve(NotSentError("refused"))
+    node.epoch += 1
+    node.request()
+    assert len(node.client.sent) == 3
 
 
 def test_requests_wait_for_a_leader() -> None:
@@ -111,7 +128,7 @@ def test_an_unreachable_primary_is_an_error_in_the_end() -> None:
     assert isinstance(response, Reply)
     while not response.is_resolved:
         assert node.clock.monotonic_ms() <= WAIT_MS
-        node.client.sent[-1][3].resolve(NotSentError("refused"))
+        node.client.sent[-1][3].resolve(ConnectionError("closed"))
         node.clock.advance(RETRY_MS)
     assert code(response.result()) == 50003
 

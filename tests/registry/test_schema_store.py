@@ -131,6 +131,27 @@ def test_another_leader_goes_on_with_the_next_id() -> None:
     assert registry.json("GET", "/subjects") == ["a", "b"]
 
 
+def test_what_other_nodes_append_counts_and_is_awaited() -> None:
+    registry = Registry()
+    registry.partition.commits = False
+    append(registry.partition, schema("a", 1, 1))
+    listed = registry.api(Request("GET", "/subjects"))
+    assert isinstance(listed, Reply) and not listed.is_resolved
+    registry.partition.commit()
+    assert listed.result().body == b'["a"]'
+
+
+def test_a_command_is_decided_again_if_another_node_has_appended_meanwhile() -> None:
+    clock, thread, partition = FakeClock(), DeferredIo(), FakePartition()
+    store = SchemaStore(Runtime(clock, new_io=lambda *_: thread))
+    store.on_leadership(partition)
+    response = RegistryApi(store)(Request("POST", "/subjects/a/versions", body=json.dumps(INT).encode()))
+    append(partition, schema("b", 1, 1, '"long"'))
+    thread.run_all()
+    assert isinstance(response, Reply)
+    assert json.loads(response.result().body)["id"] == 2
+
+
 def test_a_large_schema_is_parsed_on_a_thread_and_keeps_the_order() -> None:
     clock, thread = FakeClock(), DeferredIo()
     store = SchemaStore(Runtime(clock, new_io=lambda *_: thread))

@@ -1,7 +1,8 @@
 """Schema registrations on whole nodes: `python -m tests.sim.registrations --seeds 1000 --from 0`.
 
 Clients register schemas at any of three registries while the primary, other nodes and links fail. No schema that was
-acknowledged may be lost, no id may belong to two schemas, and ids rise.
+acknowledged may be lost, no id may belong to two schemas, and ids rise. With odd seeds, a node without the
+registry leads `_schemas` most of the time, as Kafka does during a hand-over.
 """
 
 from __future__ import annotations
@@ -10,11 +11,14 @@ import asyncio
 import json
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from klamm.http.client import HttpClient
 from klamm.http.message import Request
 from klamm.http.other_sites import Sites
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from klamm.registry.records import TOPIC
 from klamm.registry.service import RegistryService
 from klamm.server.config.addresses import Address
@@ -118,12 +122,33 @@ class RegistryWorld(nodes.World):
 
     def __init__(self, seed: int, *, is_traced: bool = False) -> None:
         super().__init__(seed, nodes.LAYOUTS["3"], is_traced=is_traced)
-        self.cluster.optional_services = registry
+        self.without_registry = 1 if seed % 2 else None
+        self.cluster.optional_services = self._services
         self.cluster.controller_id = self._primary
         self.ids: dict[str, int] = {}
         """Those in the responses, by schema."""
         self.registered: set[tuple[str, str]] = set()
         """Subjects and schemas."""
+
+    def _services(self, broker: Broker, network: Network) -> list[Service]:
+        return [] if broker.node_id == self.without_registry else registry(broker, network)
+
+    async def _create(self) -> None:
+        if self.without_registry is not None:
+            await self.move_schemas(self.random.choice(([1, 2], [1, 2, 3])) if self.is_synced else [1, 2, 3])
+        await super()._create()
+
+    async def move_schemas(self, replicas: list[int]) -> None:
+        client = self.clients[0]
+        topic = AlterPartitionReassignmentsRequest.ReassignableTopic
+        moved = topic(name=TOPIC, partitions=[topic.ReassignablePartition(partition_index=0, replicas=replicas)])
+        request = AlterPartitionReassignmentsRequest(timeout_ms=5000, topics=[moved])
+        while True:
+            with suppress(KafkaError):
+                response = await client.ask(client.any_broker(), request, 0)
+                if not response.error_code and not response.responses[0].partitions[0].error_code:
+                    return
+            await client.rest()
 
     def _primary(self) -> int:
         """The node that most faults happen to."""
@@ -147,7 +172,9 @@ class RegistryWorld(nodes.World):
     async def _judge(self) -> None:
         judge = RegistryClient(Client(self.cluster, self.history, "judge"))
         for host, _ in self.cluster.addresses:
-            await self._within(nodes.SETTLED_MS, f"{host} does not respond", self._guarded(self._compare(judge, host)))
+            if host != f"n{self.without_registry}":
+                comparing = self._guarded(self._compare(judge, host))
+                await self._within(nodes.SETTLED_MS, f"{host} does not respond", comparing)
         self.watch.compare_metadata()
         self._check()
 

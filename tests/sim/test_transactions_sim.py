@@ -33,6 +33,8 @@ CAUGHT: dict[str, tuple[str, int, int]] = {
     "fence no producer": ("groups", 58, 40),
     "forget the updates of share partitions": ("shares", 0, 20),
     "acknowledge schemas before their commit": ("registrations", 4, 20),
+    "append schemas at any offset": ("registrations", 5, 30),
+    "take another node's schema for one's own": ("registrations", 5, 30),
     "end the sessions of live members in an advance": ("controls", 0, 10),
     "age records from after an advance": ("controls", 1, 20),
     "forget the age in a restart": ("controls", 7, 60),

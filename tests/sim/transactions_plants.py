@@ -15,9 +15,11 @@ from klamm.coordinators.groups.offsets.offset_table import OffsetTable
 from klamm.coordinators.shares.share_state import ShareState
 from klamm.coordinators.transactions import markers, transitions
 from klamm.coordinators.transactions.transaction_shard import TransactionShard
+from klamm.kproto.records import build_batch
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.log.producers.producer_state import ProducerState
 from klamm.log.segment.txn_index import TxnIndex
+from klamm.registry import remote_store
 from klamm.registry.schemas_log import SchemasLog
 
 Planting = Callable[[], AbstractContextManager[object]]
@@ -81,6 +83,10 @@ PLANTS: dict[str, Planting] = {
     "fence no producer": _a_new_producer_fences_nobody,
     "forget the updates of share partitions": _replaced(ShareState, "update", lambda *_: None),
     "acknowledge schemas before their commit": _replaced(SchemasLog, "high_watermark", 1 << 60),
+    "append schemas at any offset": _replaced(
+        remote_store, "next_batch", lambda records, _: build_batch([one.encode(n) for n, one in enumerate(records)])
+    ),
+    "take another node's schema for one's own": _replaced(remote_store, "_has_all", lambda *_: True),
     "end the sessions of live members in an advance": _replaced(Presence, "is_alive", lambda *_: False),
     "age records from after an advance": _replaced(
         PartitionLog, "added_ms", lambda log, _: log.log_dir.ages.advances.sums_ms[-1]

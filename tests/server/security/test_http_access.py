@@ -192,7 +192,7 @@ async def test_changed_stores_apply_to_https_in_both_directions(tmp_path, monkey
         "ssl.truststore.location": str(old.authority),
     }
     to_others = []
-    monkeypatch.setattr("klamm.registry.service.Forwarding", lambda _, client, clock: to_others.append(client))
+    monkeypatch.setattr("klamm.registry.service.Forwarding", lambda *given: to_others.append(given[3]))
     async with served_node("http", **settings) as node:
         port, clock = int(node.addresses["rest"].rpartition(":")[2]), node.node.clock
         clients = [

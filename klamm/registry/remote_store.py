@@ -1,0 +1,193 @@
+"""Executes the registry's commands as a client of `_schemas`, while a node without the registry leads it.
+
+Several nodes can do so at the same time, without an election: of two batches that were decided on the same log, the
+leader appends only the first (see `schemas_log.next_batch`). The other command is decided again.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.client.offsets import log_ranges
+from klamm.client.reading import Reader
+from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, ForLeaders, send_to_leaders
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.produce import ProduceRequest
+from klamm.registry.operations import Operations
+from klamm.registry.records import TOPIC
+from klamm.registry.schema_store import WAIT_MS, size_error
+from klamm.registry.schemas_log import apply_record, next_batch, refusal
+from klamm.registry.state import RegistryState
+from klamm.runtime.reply import Reply
+from klamm.runtime.steps import Scope
+from klamm.server.cluster_client import ClusterClient
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from klamm.kproto.records import Record
+    from klamm.registry.records import RegistryRecord
+    from klamm.registry.schema_store import Command
+    from klamm.runtime.steps import Work
+    from klamm.server.broker import Broker
+
+_CLIENT_ID: Final = "klamm-node-registry"
+_BY_NAME: Final = 12
+"""The last version of Produce with names of topics instead of ids."""
+_PARTITION: Final = (TOPIC, 0)
+_RETRIED: Final = LEADER_MOVED | NO_RESPONSE | {errors.NOT_ENOUGH_REPLICAS, errors.NOT_ENOUGH_REPLICAS_AFTER_APPEND}
+_REQUEST_MS: Final = 5000
+_CONFLICT_PAUSE_MS: Final = 5.0
+_KEPT_MS: Final = 600_000.0
+"""A state that has not followed the log for longer is read again: compaction may have removed tombstones."""
+
+
+class _Copy:
+    """The state of a topic up to `offset`."""
+
+    def __init__(self, topic_id: bytes, cluster_id: str) -> None:
+        self.topic_id = topic_id
+        self.state = RegistryState()
+        self.operations = Operations(self.state, cluster_id)
+        self.offset = 0
+        self.used_ms = 0.0
+
+
+class _Queued(NamedTuple):
+    command: Command
+    leader_epoch: int
+    deadline_ms: float
+    reply: Reply[Any]
+
+
+class RemoteStore:
+    """A `Store`. Each command first reads the topic to its end, so it sees what other nodes have acknowledged."""
+
+    def __init__(self, broker: Broker, leader_epoch: Callable[[], int]) -> None:
+        self._broker, self._leader_epoch = broker, leader_epoch
+        self._client = ClusterClient(broker, _CLIENT_ID, _REQUEST_MS)
+        self._steps = Scope(broker.runtime.steps)
+        self._copy: _Copy | None = None
+        self._queue: deque[_Queued] = deque()
+        """The first one is being executed."""
+
+    def execute(
+        self, command: Command, *, body_bytes: int = 0, parses: bool = False, reads_all: bool = False
+    ) -> Any | Reply[Any]:
+        """See `Store`. All commands decide on a thread."""
+        broker = self._broker
+        if error := size_error(body_bytes, broker.settings.log_config(broker.metadata.image, TOPIC).max_message_bytes):
+            raise error
+        reply: Reply[Any] = Reply()
+        self._queue.append(_Queued(command, self._leader_epoch(), broker.clock.monotonic_ms() + WAIT_MS, reply))
+        if len(self._queue) == 1:
+            self._steps.begin(self._execute_all())
+        return reply
+
+    def close(self) -> None:
+        self._steps.close()
+        self._client.close()
+        for queued in self._queue:
+            queued.reply.resolve(KafkaError(errors.NOT_LEADER_OR_FOLLOWER, "this node is stopping"))
+
+    def _execute_all(self) -> Work[None]:
+        is_last = False
+        while not is_last:
+            yield
+            queued = self._queue[0]
+            try:
+                result = yield from self._execute(queued)
+            except Exception as error:
+                result = error
+            self._queue.popleft()
+            is_last = not self._queue
+            queued.reply.resolve(result)
+
+    def _execute(self, queued: _Queued) -> Work[Any]:
+        runtime = self._broker.runtime
+        while runtime.clock.monotonic_ms() < queued.deadline_ms:
+            try:
+                copy = yield from self._read(errors.NOT_COORDINATOR)
+            except KafkaError:
+                self._check_leader(queued)
+                raise
+            self._check_leader(queued)
+            decide = partial(queued.command, copy.operations, runtime.kafka_clock.time_ms())
+            decision = yield runtime.in_thread(decide, "registry")
+            if not decision.records or (yield from self._append(decision.records, copy.offset)):
+                return decision.response
+            yield self._client.delay(_CONFLICT_PAUSE_MS)
+        raise KafkaError(errors.NOT_COORDINATOR, "the leader of _schemas has not served the request in time")
+
+    def _check_leader(self, queued: _Queued) -> None:
+        """Another leader may have a registry, so the request is forwarded again."""
+        if self._leader_epoch() != queued.leader_epoch:
+            raise KafkaError(errors.NOT_COORDINATOR, "the leader of _schemas has changed")
+
+    def _append(self, records: Sequence[RegistryRecord], end_offset: int) -> Work[bool]:
+        """Whether the records are committed; False if another node has appended first. Raises KafkaError."""
+        batch = memoryview(bytearray(next_batch(records, end_offset)))
+        row = (yield from self._client.run(send_to_leaders([_PARTITION], _produce(batch), _RETRIED)))[_PARTITION]
+        if isinstance(row, KafkaError):
+            if row.code in (errors.OUT_OF_ORDER_SEQUENCE_NUMBER, errors.DUPLICATE_SEQUENCE_NUMBER):
+                return False
+            raise _as_store_error(refusal(row), errors.NOT_LEADER_OR_FOLLOWER)
+        # The leader takes another node's batch of the same length for this one, and reports success.
+        own = [record.encode(offset) for offset, record in enumerate(records, row.base_offset)]
+        stored: list[Record] = []
+        yield from self._read(errors.NOT_LEADER_OR_FOLLOWER, stored)
+        return _has_all(stored, own)
+
+    def _read(self, code: int, applied: list[Record] | None = None) -> Work[_Copy]:
+        """Apply all committed records, and add the new ones to `applied`. Raises KafkaError, `code` without leader."""
+        broker, client = self._broker, self._client
+        try:
+            start, end = (yield from client.run(log_ranges([_PARTITION])))[_PARTITION]
+            topic, copy, now_ms = client.image.topics.by_name.get(TOPIC), self._copy, broker.clock.monotonic_ms()
+            if topic is None:
+                raise KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION)
+            if copy is None or copy.topic_id != topic.topic_id or copy.offset > end or now_ms > copy.used_ms + _KEPT_MS:
+                copy = self._copy = _Copy(topic.topic_id, broker.cluster_id)
+            copy.used_ms = now_ms
+            reader = Reader({_PARTITION: max(start, copy.offset)}, {_PARTITION: end})
+            while not reader.is_done:
+                for consumed in (yield from client.run(reader.read(100))):
+                    apply_record(copy.state, consumed.record)
+                    copy.offset = consumed.record.offset + 1
+                    if applied is not None:
+                        applied.append(consumed.record)
+                yield
+        except KafkaError as error:
+            raise _as_store_error(error, code) from None
+        if reader.positions[_PARTITION] < end:
+            raise KafkaError(code, "the leader of _schemas has changed")
+        copy.offset = end
+        return copy
+
+
+def _has_all(stored: list[Record], own: list[Record]) -> bool:
+    contents = {record.offset: (record.key, record.value) for record in stored}
+    return all(contents.get(record.offset) == (record.key, record.value) for record in own)
+
+
+def _produce(batch: memoryview) -> ForLeaders:
+    topic = ProduceRequest.TopicProduceData
+    return ForLeaders(
+        lambda _: topic.PartitionProduceData(index=0, records=batch),
+        lambda rows: ProduceRequest(
+            acks=-1, timeout_ms=_REQUEST_MS, topic_data=[topic(name=TOPIC, partition_data=rows[TOPIC])]
+        ),
+        lambda response: [(_PARTITION, response.responses[0].partition_responses[0])],
+        _BY_NAME,
+    )
+
+
+def _as_store_error(error: KafkaError, code: int) -> KafkaError:
+    """An error with `code` if the leader could not be reached, so that the request is repeated where that is safe."""
+    if error.code not in LEADER_MOVED | NO_RESPONSE:
+        return error
+    return KafkaError(code, error.message or errors.info(error.code).message)
