@@ -13,7 +13,7 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.uuids import uuid_text
 from klamm.launch.spec import DEFAULT_DATA_DIR, ClusterSpec, check_ports
@@ -37,6 +37,11 @@ if TYPE_CHECKING:
     from klamm.server.config.local_cluster import LocalNode
 
 log = logging.getLogger(__name__)
+
+_BETWEEN_NODES: Final = (
+    "process.roles", "advertised.listeners", "controller.listener.names", "inter.broker.listener.name",
+    "security.inter.broker.protocol", "controller.quorum.voters", "controller.quorum.bootstrap.servers",
+)  # fmt: skip
 
 
 class NodePlan(NamedTuple):
@@ -192,11 +197,12 @@ def _plan_single(spec: ClusterSpec, node: NodePlan, held: Ports | None) -> Clust
             node = node._replace(port=port)
         node = node._replace(services={name: each or held.take(host) for name, each in spec.services.items()})
     preset = _preset(spec, host, port)
-    if preset is not None and held is not None:
-        from klamm.server.config.local_cluster import LocalNode
-
-        local = LocalNode(node.node_id, DEFAULT_HOST, held.take(DEFAULT_HOST), 0)
-        node = _protected(_with_secret(node), preset, local, Address(host, port))
+    # With settings for the connections between nodes, the user has planned these.
+    is_planned = "listeners" in node.overrides or any(name in texts for name in _BETWEEN_NODES)
+    if preset is not None and (held is not None or not is_planned):
+        free = f"{DEFAULT_HOST}:0"
+        brokers = free if held is None else f"{DEFAULT_HOST}:{held.take(DEFAULT_HOST)}"
+        node = _protected(_with_secret(node, spec), preset, Address(host, port), brokers, "" if is_planned else free)
     elif preset is not None:
         node = node._replace(overrides={**preset.settings, **node.overrides}, has_scram_users=preset.has_scram_users)
     return ClusterPlan(spec, [node._replace(held_ports=() if held is None else held.held)], preset)
@@ -224,18 +230,19 @@ def _plan_several(spec: ClusterSpec, common: NodePlan, ports: Ports, placed: Seq
     else:
         nodes, clients = _place_nodes(spec, brokers, controllers, directory, ports)
     services, peers = plan_services(spec.services, clients, [node.controller_port for node in nodes], ports)
-    common = _with_secret(common)
+    preset = _preset(spec, spec.host or DEFAULT_HOST, 0)
+    common = _with_secret(common, spec)
     common = common._replace(
         environ={**common.environ, "CLUSTER_ID": cluster_id or uuid_text(SystemEntropy().uuid())},
         held_ports=ports.held,
         initial_voters=_initial_voters(spec, nodes, directory),
         service_peers=peers,
     )
-    preset = _preset(spec, spec.host or DEFAULT_HOST, 0)
     plans, new_nodes = [], {}
     for node in nodes:
         plan = _plan_member(common, node, nodes, directory)._replace(services=services.get(node.node_id, {}))
-        plan = _protected(plan, preset, node, clients.get(node.node_id))
+        for_nodes = node.address if node.port else "", node.quorum_address if node.controller_port else ""
+        plan = _protected(plan, preset, clients.get(node.node_id), *for_nodes)
         # An invalid setting is reported once, before any node starts.
         new_nodes[node.node_id] = NewNode(plan.properties or (), plan.config())
         if directory is not None:
@@ -348,15 +355,24 @@ def _preset(spec: ClusterSpec, host: str, port: int) -> Preset | None:
     return preset(parse_kinds(spec.secure), Path(spec.secure_dir).absolute(), host, port)
 
 
-def _with_secret(plan: NodePlan) -> NodePlan:
-    """With the secret by which the nodes know each other: the user's, or a new one."""
+def _with_secret(plan: NodePlan, spec: ClusterSpec) -> NodePlan:
+    """With the secret by which the nodes know each other: the user's, that of the folder of `secure`, or a new one."""
     from klamm.server.security.node_secret import VARIABLE, new_secret, secret_from
 
-    return plan._replace(environ={**plan.environ, VARIABLE: secret_from(plan.environ) or new_secret(SystemEntropy())})
+    secret = secret_from(plan.environ)
+    if not secret and spec.secure is not None:
+        from pathlib import Path
+
+        from klamm.presets.secure_folder import kept_secret
+
+        secret = kept_secret(Path(spec.secure_dir))
+    return plan._replace(environ={**plan.environ, VARIABLE: secret or new_secret(SystemEntropy())})
 
 
-def _protected(plan: NodePlan, preset: Preset | None, node: LocalNode, clients: Address | None) -> NodePlan:
-    """With the preset on the listener for `clients`. The listeners of `node` then serve only nodes.
+def _protected(
+    plan: NodePlan, preset: Preset | None, clients: Address | None, brokers: str, controllers: str
+) -> NodePlan:
+    """With the preset on the listener for `clients`. Those at `brokers` and `controllers` then serve only nodes.
 
     The preset overrides the user's file and variables, but not the user's overrides.
     """
@@ -369,8 +385,9 @@ def _protected(plan: NodePlan, preset: Preset | None, node: LocalNode, clients: 
 
     overrides = {**preset.settings, **plan.overrides}
     return plan._replace(
-        overrides=overrides | with_node_listeners(preset, clients, node, secret, {**given, **overrides}),
-        address_for_nodes=node.address if node.port else "",
+        overrides=overrides
+        | with_node_listeners(preset, clients, brokers, controllers, secret, {**given, **overrides}),
+        address_for_nodes="" if brokers.endswith(":0") else brokers,
         has_scram_users=preset.has_scram_users,
     )
 

@@ -111,6 +111,11 @@ class MetadataNode:
         """Whether this node is the only voter. Known after `replay`."""
         return self._history.voters.is_only(self.storage.node_id, self.storage.directory_id)
 
+    @property
+    def voter_ports(self) -> dict[str, int]:
+        """By listener name, the ports at which the voter set has this node. Known after `replay`."""
+        return {each.name: each.port for each in self._history.voters.endpoints(self.storage.node_id)}
+
     def replay(self) -> None:
         """Read the log. `image` then has what is known to be committed. Writes nothing.
 

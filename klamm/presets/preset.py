@@ -11,7 +11,6 @@ from klamm.kproto.request import ANONYMOUS
 from klamm.presets.certificates import Files, certificates
 from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
-from klamm.server.config.local_cluster import LocalNode
 from klamm.server.config.profiles import CONTROLLER
 from klamm.server.config.values import ConfigError
 from klamm.server.security.node_secret import jaas_config, only_for_nodes
@@ -27,7 +26,7 @@ USER: Final = "admin"
 USERS: Final = {USER: "admin-secret", "alice": "alice-secret", "bob": "bob-secret"}
 """Names and passwords."""
 _VALIDATOR: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler"
-_INTERNAL: Final = "INTERNAL"
+INTERNAL: Final = "INTERNAL"
 SCRAM_MECHANISM: Final = "SCRAM-SHA-512"
 MECHANISMS: Final = {PLAIN: "PLAIN", SCRAM: SCRAM_MECHANISM, OAUTH: "OAUTHBEARER"}
 
@@ -51,18 +50,27 @@ class Preset(NamedTuple):
 
 
 def with_node_listeners(
-    chosen: Preset, clients: Address | None, node: LocalNode, secret: str, given: Mapping[str, str]
+    chosen: Preset, clients: Address | None, brokers: str, controllers: str, secret: str, given: Mapping[str, str]
 ) -> dict[str, str]:
-    """The last settings of a node with the preset's listener at `clients`, and those of `node` for the cluster itself.
+    """The last settings of a node with the preset's listener at `clients`, and those for the cluster itself.
 
-    `given`: its settings so far, with those of the preset.
+    `brokers`, `controllers`: the addresses of these; "" for none. `given`: its settings so far, with the preset's.
     """
-    listeners = [f"{chosen.protocol}://{address_text(*clients)}", f"{_INTERNAL}://{node.address}"] if clients else []
-    listeners += [f"{CONTROLLER}://{node.quorum_address}"] if node.controller_port else []
+    listeners = [f"{chosen.protocol}://{address_text(*clients)}", f"{INTERNAL}://{brokers}"] if clients else []
+    listeners += [f"{CONTROLLER}://{controllers}"] if controllers else []
     settings = {"listeners": ",".join(listeners)}
-    if node.port:
-        settings |= {"inter.broker.listener.name": _INTERNAL, "sasl.mechanism.inter.broker.protocol": "PLAIN"}
-    return settings | only_for_nodes([_INTERNAL, CONTROLLER], secret, given)
+    if brokers:
+        settings |= {"inter.broker.listener.name": INTERNAL, "sasl.mechanism.inter.broker.protocol": "PLAIN"}
+    return settings | only_for_nodes([INTERNAL, CONTROLLER], secret, given)
+
+
+def login_settings(protocol: str, mechanism: str) -> dict[str, str]:
+    """The login module of the listener for clients."""
+    # Kafka's module for tokens takes any option for a part of a token.
+    options = {} if mechanism == MECHANISMS[OAUTH] else {"username": USER, "password": USERS[USER]}
+    if mechanism == MECHANISMS[PLAIN]:
+        options |= {f"user_{name}": password for name, password in USERS.items()}
+    return {f"listener.name.{protocol.lower()}.{mechanism.lower()}.sasl.jaas.config": jaas_config(mechanism, options)}
 
 
 def parse_kinds(text: str) -> list[str]:
@@ -93,15 +101,7 @@ def preset(kinds: Collection[str], folder: Path, host: str, port: int) -> Preset
         if login is not None:  # with SASL, only the setting of the listener counts
             settings[f"listener.name.{protocol.lower()}.ssl.client.auth"] = settings.pop("ssl.client.auth")
     if login is not None:
-        mechanism = MECHANISMS[login]
-        # Kafka's module for tokens takes any option for a part of a token.
-        options = {} if login == OAUTH else {"username": USER, "password": USERS[USER]}
-        if login == PLAIN:
-            options |= {f"user_{name}": password for name, password in USERS.items()}
-        settings["sasl.enabled.mechanisms"] = mechanism
-        settings[f"listener.name.{protocol.lower()}.{mechanism.lower()}.sasl.jaas.config"] = jaas_config(
-            mechanism, options
-        )
+        settings |= {"sasl.enabled.mechanisms": MECHANISMS[login], **login_settings(protocol, MECHANISMS[login])}
     if login == OAUTH:
         from klamm.presets.token_issuer import AUDIENCE, ISSUER, key_set
 

@@ -2,12 +2,37 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import tempfile
 from collections.abc import Iterable
 from pathlib import Path
+from typing import Final
 
+from klamm.runtime.entropy import SystemEntropy
 from klamm.server.config.values import ConfigError
+from klamm.server.security.node_secret import NODE_USER, is_secret, new_secret
+
+SECRET_FILE: Final = f"{NODE_USER}.secret"
+
+
+def stored_secret(folder: Path) -> str:
+    """The password of the nodes in a folder; "" if it has none that this user can read."""
+    with contextlib.suppress(OSError):
+        text = (folder / SECRET_FILE).read_text("latin-1").strip()
+        return text if is_secret(text) else ""
+    return ""
+
+
+def kept_secret(folder: Path) -> str:
+    """The password of the nodes. It is the same at each start, because nodes that have joined know it."""
+    if secret := stored_secret(folder):
+        return secret
+    secret = new_secret(SystemEntropy())
+    if not os.path.lexists(folder / SECRET_FILE):
+        with contextlib.suppress(OSError):  # a read-only folder has enough for a cluster that no other node joins
+            write_private(folder / SECRET_FILE, f"{secret}\n".encode())
+    return secret
 
 
 def refuse_foreign(foreign: Iterable[Path]) -> None:

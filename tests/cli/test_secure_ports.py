@@ -76,10 +76,7 @@ def test_every_port(tmp_path, kinds, brokers):
         services = ready["rest"].split(",")
         issuer = {port_of(token_url(folder))} if "oauth" in kinds else set()
         for_nodes = listening_ports(pids) - for_clients - set(map(port_of, services)) - issuer
-        if (kinds, brokers) == ("acl", 1):  # like any node with PLAINTEXT alone, it has an open controller listener
-            assert len(for_nodes) == 1
-            return
-        assert len(for_nodes) == (0 if brokers == 1 else 2 * brokers)
+        assert len(for_nodes) == 2 * brokers
 
         stranger = ssl.create_default_context(cafile=folder / "ca.pem") if "tls" in kinds else None
         asks_users = kinds.removesuffix(",acl") in WITH_USERS

@@ -137,9 +137,20 @@ class NodeListeners:
             if with_fixed_ports is (endpoint.port != 0) and not self._would_be_a_way_in(endpoint):
                 listener = self._new(endpoint, apis.CONTROLLER)
                 self._controllers.append(listener)
-                ports[endpoint.name] = await listener.start(self._host_to_bind(endpoint), endpoint.port)
+                ports[endpoint.name] = await self._start_for_controllers(listener, endpoint)
                 self._log_port(endpoint, ports[endpoint.name])
         return ports
+
+    async def _start_for_controllers(self, listener: Listener, endpoint: ConfiguredEndpoint) -> int:
+        """Port 0 is that of the last start if it is free: other members of the cluster look for this node there."""
+        host = self._host_to_bind(endpoint)
+        if not endpoint.port and (last := self._broker.metadata.voter_ports.get(endpoint.name)):
+            try:
+                return await listener.start(host, last)
+            except OSError:
+                if len(self._broker.metadata.image.cluster.brokers) > 1:
+                    log.warning("other nodes may not find this controller: port %d of the last start is in use", last)
+        return await listener.start(host, endpoint.port)
 
     def _would_be_a_way_in(self, endpoint: ConfiguredEndpoint) -> bool:
         """Whether a listener that the user has not asked for would serve those whom another listener refuses."""

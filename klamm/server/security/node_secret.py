@@ -33,9 +33,13 @@ _PROTOCOL_MAP: Final = "listener.security.protocol.map"
 def secret_from(environ: Mapping[str, str]) -> str:
     """The secret in the environment; "" without one. Raises ConfigError."""
     secret = environ.get(VARIABLE, "").strip()
-    if secret and not re.fullmatch(r"[\w+/=.-]{16,}", secret, re.ASCII):
+    if secret and not is_secret(secret):
         raise ConfigError(VARIABLE, None, "at least 16 letters, digits or signs of +/=._-")
     return secret
+
+
+def is_secret(text: str) -> bool:
+    return re.fullmatch(r"[\w+/=.-]{16,}", text, re.ASCII) is not None
 
 
 def new_secret(entropy: Entropy) -> str:
