@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import shutil
@@ -16,6 +17,7 @@ from klamm.launch.settings_sources import read_properties
 from klamm.log.disk.disk import RealDisk
 from klamm.presets.secure_folder import write_private
 from klamm.server.config.addresses import Address, address_text, parse_address
+from klamm.server.config.authorizer_settings import SUPER_USERS
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listeners import ADVERTISED, CONTROLLER_NAMES, LISTENERS
 from klamm.server.config.properties import escape_for_java
@@ -36,7 +38,9 @@ def folder_of(wishes: Wishes, node_id: int) -> Path:
     return wishes.directory / f"node-{node_id}"
 
 
-def node_of(node_id: int, settings: Mapping[str, str], wishes: Wishes, client_listener: str) -> NewNode:
+def node_of(
+    node_id: int, settings: Mapping[str, str], wishes: Wishes, client_listener: str, registry_port: int | None
+) -> NewNode:
     """Raises ValueError if the settings do not describe this node."""
     config = folder_of(wishes, node_id) / SETTINGS_FILE
     roles = sorted(split_list(settings.get("process.roles", "")))
@@ -57,6 +61,7 @@ def node_of(node_id: int, settings: Mapping[str, str], wishes: Wishes, client_li
         config,
         [config.parent / path for path in split_list(settings.get("log.dirs") or settings.get("log.dir", ""))],
         settings,
+        registry_port,
     )
 
 
@@ -69,6 +74,7 @@ def write(design: Design, wishes: Wishes) -> None:
         "cluster_id": design.cluster_id,
         "engine": wishes.engine,
         "nodes": [node.node_id for node in design.nodes],
+        "registry_ports": {node.node_id: node.registry_port for node in design.nodes if node.registry_port},
         "client_listener": design.client_listener,
         "old_controllers": design.old_controllers,
     }
@@ -100,8 +106,38 @@ def read(wishes: Wishes, cluster_id: str | None) -> list[NewNode]:
     nodes = []
     for node_id in index["nodes"]:
         entries = read_properties(str(folder_of(wishes, node_id) / SETTINGS_FILE))
-        nodes.append(node_of(node_id, {each.name: each.value for each in entries}, wishes, index["client_listener"]))
+        settings, port = {each.name: each.value for each in entries}, index.get("registry_ports", {}).get(str(node_id))
+        nodes.append(node_of(node_id, settings, wishes, index["client_listener"], port))
+    _refuse_other_wishes(nodes, wishes)
     return nodes
+
+
+def _refuse_other_wishes(nodes: list[NewNode], wishes: Wishes) -> None:
+    """The files decide, so an option that contradicts them would have no effect."""
+    brokers = sum(bool(node.address) for node in nodes)
+    is_met = {
+        "--brokers": wishes.brokers in (None, brokers),
+        "--controllers": wishes.controllers in (None, len(nodes) - brokers),
+        "--registry": wishes.registry_port in (None, nodes[0].registry_port),
+    }
+    for node in nodes:
+        for name, text in wishes.overrides_of(node.node_id).items():
+            if name != SUPER_USERS and node.settings.get(name) != text:
+                is_met[f"--override {name}"] = False
+    if other := [option for option, each in is_met.items() if not each]:
+        raise ValueError(
+            f"{other[0]} differs from the nodes in {wishes.directory}: leave it out and edit their files, or remove "
+            "the folder if they have never run"
+        )
+
+
+def earlier_settings(log_dir: str, cluster_id: str) -> dict[str, str]:
+    """The file of an old node that a hand-over has made on this machine; empty for any other node."""
+    folder = Path(log_dir).parent
+    with contextlib.suppress(OSError):
+        if json_object((folder.parent / _INDEX).read_bytes()).get("cluster_id") == cluster_id:
+            return {each.name: each.value for each in read_properties(str(folder / SETTINGS_FILE))}
+    return {}
 
 
 def forget_old_controllers(nodes: list[NewNode], wishes: Wishes) -> None:

@@ -25,7 +25,7 @@ _JAVA_VARIABLES: Final = ("KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFK
 def commands(node: NewNode, wishes: Wishes, cluster_id: str) -> list[str]:
     """The lines for a shell that format and start the node."""
     if wishes.engine != KAFKA:
-        return [shlex.join(["klamm", *arguments]) for arguments in _klamm_arguments(node, wishes, cluster_id)]
+        return [shlex.join(["klamm", *arguments]) for arguments in _klamm_arguments(node, cluster_id)]
     options = " ".join(_java_options(node))
     start = shlex.join(["kafka-server-start.sh", str(node.config)])
     return [
@@ -51,7 +51,7 @@ def ensure_running(node: NewNode, wishes: Wishes, cluster_id: str) -> None:
             kafka.java("kafka.Kafka", str(node.config), log4j=log4j, heap=_HEAP, options=options),
         ]  # fmt: skip
     else:
-        steps = [[sys.executable, "-m", "klamm", *each] for each in _klamm_arguments(node, wishes, cluster_id)]
+        steps = [[sys.executable, "-m", "klamm", *each] for each in _klamm_arguments(node, cluster_id)]
     is_formatted = all((path / FILE).exists() for path in node.log_dirs)
     # Variables that configured the old node would override the file of a new klamm.
     environment = {
@@ -80,11 +80,11 @@ def _format_arguments(node: NewNode, cluster_id: str) -> list[str]:
     return [*arguments, "--no-initial-controllers"]
 
 
-def _klamm_arguments(node: NewNode, wishes: Wishes, cluster_id: str) -> list[list[str]]:
+def _klamm_arguments(node: NewNode, cluster_id: str) -> list[list[str]]:
     """The file has all that differs from Kafka's defaults, so the test profile must add nothing."""
     start = ["start", "--config", str(node.config), "--profile", "kafka"]
-    if wishes.registry_port is not None and node.address:
-        start += ["--registry", str(wishes.registry_port)]
+    if node.registry_port is not None:
+        start += ["--registry", str(node.registry_port)]
     return [[*_format_arguments(node, cluster_id), "--profile", "kafka"], start]
 
 

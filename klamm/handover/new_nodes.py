@@ -9,6 +9,7 @@ import itertools
 import socket
 import zlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import cache
 from typing import Final
 
 from klamm.client import configs
@@ -16,6 +17,7 @@ from klamm.client.blocking import Client
 from klamm.client.cluster import BROKER, CONTROLLER, ClusterState, NodeState
 from klamm.handover.folder import BOOTSTRAP, addresses_in, folder_of, forget_old_controllers, node_of, read, write
 from klamm.handover.local_nodes import commands, ensure_running, failure
+from klamm.handover.node_access import admit_nodes, check_access
 from klamm.handover.node_settings import PLACE, Settings, inherited
 from klamm.handover.wishes import KAFKA, Design, NewNode, Wishes
 from klamm.kproto.errors import KafkaError
@@ -24,7 +26,7 @@ from klamm.server.config.addresses import PORT_MAX, Address, address_text, parse
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.definitions import UnknownConfigError
 from klamm.server.config.listeners import ADVERTISED, ANY_HOST, CONTROLLER_NAMES, LISTENERS
-from klamm.server.config.profiles import DEFAULT_PORT
+from klamm.server.config.profiles import DEFAULT_HOST, DEFAULT_PORT
 from klamm.server.config.unserved import UnservedError
 from klamm.server.config.values import ConfigError, split_list
 from klamm.system.tcp import LOOPBACK_HOSTS
@@ -38,7 +40,6 @@ _FREE_PORTS: Final = range(10_000, 30_000)
 """Below those that systems give to outgoing connections, which could take the port of a stopped node."""
 _REPLICA_COUNTS: Final = {
     "default.replication.factor": 1,
-    "min.insync.replicas": 1,
     "offsets.topic.replication.factor": 3,
     "transaction.state.log.replication.factor": 3,
     "transaction.state.log.min.isr": 2,
@@ -63,35 +64,53 @@ def design(client: Client, state: ClusterState, old_ids: Collection[int], wishes
             result.refuse(f"cannot read the settings of broker {node.node_id} ({error}): it must run, and allow that")
     if result.obstacles or not described:
         return result
-    models = inherited(described, state, wishes, result)
-    first = next(node for node in old if node.node_id in models)
-    result.client_listener = _client_listener(first, models[first.node_id])
     result.old_controllers = [
         address_text(*address) for text in state.quorum.addresses.values() if (address := parse_address(text))
     ]
-    roles = _roles(old, max(node.node_id for node in state.nodes) + 1, wishes)
+    models = inherited(described, state, wishes, result)
+    first = next(node for node in old if node.node_id in models)
+    result.client_listener = _client_listener(first, models[first.node_id])
+    check_access(client, models[first.node_id], result)
+    voters = {voter.node_id for voter in state.quorum.voters}
+    has_separate = any(node.node_id in voters and BROKER not in node.roles for node in old)
+    if has_separate:
+        result.note("clients cannot read the settings of separate controllers: all new nodes get those of the brokers")
+    observers = [each.node_id for each in state.quorum.observers]
+    first_id = max(*(node.node_id for node in state.nodes), *observers, 0) + 1
+    roles = _roles(len(models), len(voters), has_separate, first_id, wishes)
     hosts = _hosts(first, len(roles), wishes)
     _check_reach(hosts, result)
     placed = _place(roles, hosts, list(models.values()), wishes, result)
     _describe_replicas(placed, wishes, result)
-    for node_id in sorted({int(name.partition(":")[0]) for name in wishes.overrides if ":" in name} - placed.keys()):
-        result.refuse(f"--override names node {node_id}, but the new nodes are {', '.join(map(str, placed))}")
-    if any(node.roles == [CONTROLLER] for node in old):
-        result.note("clients cannot read the settings of separate controllers: all new nodes get those of the brokers")
     try:
-        placed = {node_id: settings | wishes.overrides_of(node_id) for node_id, settings in placed.items()}
-        nodes = [node_of(node_id, settings, wishes, result.client_listener) for node_id, settings in placed.items()]
+        result.nodes = _nodes(placed, dict(zip(roles, hosts, strict=True)), wishes, result)
     except ValueError as error:
         result.refuse(str(error))
-        return result
+    return result
+
+
+def _nodes(placed: Mapping[int, Settings], hosts: Mapping[int, str], wishes: Wishes, result: Design) -> list[NewNode]:
+    """The nodes with their last settings. Raises ValueError."""
+    for node_id in sorted({int(name.partition(":")[0]) for name in wishes.overrides if ":" in name} - placed.keys()):
+        result.refuse(f"--override names node {node_id}, but the new nodes are {', '.join(map(str, placed))}")
+    registries = {host: itertools.count(wishes.registry_port or 0) for host in hosts.values()}
+    nodes = []
+    for node_id, settings in placed.items():
+        settings.update(wishes.overrides_of(node_id))
+        admit_nodes(settings)
+        port = (
+            next(registries[hosts[node_id]]) if wishes.registry_port and BROKER in settings["process.roles"] else None
+        )
+        if port is not None and wishes.is_local and not (port <= PORT_MAX and is_free(DEFAULT_HOST, port)):
+            result.refuse(f"port {port} is not free for the registry of node {node_id}: choose another --registry PORT")
+        nodes.append(node_of(node_id, settings, wishes, result.client_listener, port))
     # Nodes join through the old controllers, and find the new ones after these have left.
     new = [address_text(*node.controller_listener[1:]) for node in nodes if node.controller_listener]
     for node_id, settings in placed.items():
         settings.setdefault(BOOTSTRAP, ",".join([*new, *result.old_controllers]))
         if not result.obstacles:
             _validate(node_id, settings, wishes, result)
-    result.nodes = nodes
-    return result
+    return nodes
 
 
 def _client_listener(broker: NodeState, settings: Settings) -> str:
@@ -103,10 +122,9 @@ def _client_listener(broker: NodeState, settings: Settings) -> str:
     return next((name for name in names if name in addresses and addresses[name].port == port), names[0])
 
 
-def _roles(old: Sequence[NodeState], first_id: int, wishes: Wishes) -> dict[int, list[str]]:
-    brokers = wishes.brokers or sum(BROKER in node.roles for node in old)
-    controllers = sum(CONTROLLER in node.roles for node in old)
-    has_separate = any(node.roles == [CONTROLLER] for node in old)
+def _roles(brokers: int, controllers: int, has_separate: bool, first_id: int, wishes: Wishes) -> dict[int, list[str]]:
+    """The numbers are those of the old cluster."""
+    brokers = wishes.brokers or brokers
     separate = controllers * has_separate if wishes.controllers is None else wishes.controllers
     combined = 0 if separate else brokers if wishes.brokers else controllers
     roles = [[BROKER, CONTROLLER] if index < combined else [BROKER] for index in range(brokers)]
@@ -120,6 +138,7 @@ def _hosts(broker: NodeState, count: int, wishes: Wishes) -> list[str]:
     return list(itertools.islice(itertools.cycle(hosts), count))
 
 
+@cache
 def _is_here(host: str) -> bool:
     return is_free(host, 0)
 
@@ -152,11 +171,12 @@ def _place(
         names.sort(key=lambda name: name != result.client_listener)
         names += for_controllers if CONTROLLER in roles[node_id] else ()
         new = {name: Address(host, next(ports[host]) if index else first[node_id]) for index, name in enumerate(names)}
-        # A listener is no more open than it was.
+        # A listener is as open as it was, except where --hosts asks for more.
+        moved = names if not all(map(_is_here, hosts)) else [result.client_listener] if wishes.hosts else []
         bound = {
             name: Address(old[name].host, port)
             for name, (_, port) in new.items()
-            if name in old and (old[name].host in ANY_HOST or (old[name].host in LOOPBACK_HOSTS and not wishes.hosts))
+            if name in old and (old[name].host in ANY_HOST or (old[name].host in LOOPBACK_HOSTS and name not in moved))
         }
         advertised = new | {name: address for name, address in bound.items() if address.host in LOOPBACK_HOSTS}
         count = len(split_list(model.get("log.dirs", ""))) if BROKER in roles[node_id] else 1

@@ -10,13 +10,17 @@ from typing import Final
 
 from klamm.client import configs
 from klamm.client.cluster import ClusterState
-from klamm.handover.hidden_settings import hidden_values
+from klamm.engine.releases import numbers_of
+from klamm.handover.node_access import hidden_values
+from klamm.handover.releases import first_release
 from klamm.handover.wishes import KAFKA, KLAMM, Design, Wishes
-from klamm.server.config import foreign, no_effect
+from klamm.kproto.release import KAFKA_RELEASE
+from klamm.server.config import foreign, no_effect, profiles
 from klamm.server.config.authorizer_settings import ACL_AUTHORIZERS, CLASS_NAME, STANDARD_AUTHORIZER
 from klamm.server.config.definitions import BROKER, BROKER_QUOTA, broker_key, definitions
 from klamm.server.config.keys import Required
 from klamm.server.config.local_cluster import AUTO_JOIN
+from klamm.server.config.unserved import refusals
 from klamm.server.config.values import render, split_list
 
 Settings = dict[str, str]
@@ -49,21 +53,29 @@ def inherited(
     actual = {name: str(counts[topic]) for topic, name in _INTERNAL_TOPICS.items() if topic in counts}
     result = {}
     for node_id, entries in described.items():
-        own = _own(node_id, entries, design)
-        own = {name: text for name, text in own.items() if _is_wanted(name, text, wishes, design)}
+        own = _own(node_id, entries, wishes, design)
+        # klamm does not start with these, so they are plugins that protect a node of Kafka.
+        needed = {each.name for each in refusals({name: text or "" for name, text in own.items()})}
+        own = {name: text for name, text in own.items() if name in needed or _is_wanted(name, text, wishes, design)}
         shown = {name: text for name, text in own.items() if text is not None}
-        settings = shown | hidden_values(sorted(own.keys() - shown.keys()), shown, state, wishes, design) | actual
+        settings = shown | hidden_values(sorted(own.keys() - shown.keys()), shown, wishes, design) | actual
         if settings.get(CLASS_NAME) in ACL_AUTHORIZERS:
             settings[CLASS_NAME] = STANDARD_AUTHORIZER
         result[node_id] = dict(sorted(_with_absolute_paths(settings, wishes, design).items()))
     _compare(result, wishes, design)
-    if wishes.engine == KLAMM:
-        for sentence in no_effect.warnings(next(iter(result.values()))):
-            design.note(f"in klamm, {sentence}")
+    first = next(iter(result.values()))
+    for sentence in no_effect.warnings(first) if wishes.engine == KLAMM else ():
+        design.note(f"in klamm, {sentence}")
+    delays = {name: text for name, text in profiles.PROFILES[profiles.TEST].items() if name.endswith(".delay.ms")}
+    if any(first.get(name) == text and name not in wishes.overrides for name, text in delays.items()):
+        design.note(
+            "groups still start without Kafka's delay of 3 s (group.initial.rebalance.delay.ms=0), but the new nodes "
+            "do not have klamm.lenient of the test profile: clients must retry their first requests, as with any Kafka"
+        )
     return result
 
 
-def _own(node_id: int, entries: Sequence[configs.Setting], design: Design) -> dict[str, str | None]:
+def _own(node_id: int, entries: Sequence[configs.Setting], wishes: Wishes, design: Design) -> dict[str, str | None]:
     """What a broker has for itself; None if the value is hidden. Dynamic defaults are in the metadata, and stay."""
     own: dict[str, str | None] = {}
     for entry in entries:
@@ -76,8 +88,12 @@ def _own(node_id: int, entries: Sequence[configs.Setting], design: Design) -> di
                     f"broker {node_id} has its own dynamic {entry.name}, and the dynamic default of all brokers would "
                     "override it on a new node: delete one of the two with kafka-configs"
                 )
-        elif _STATIC_SOURCE in layers or (entry.config_source == _STATIC_SOURCE and not entry.synonyms):
-            own[entry.name] = layers.get(_STATIC_SOURCE, entry.value)
+            elif entry.is_sensitive and entry.name not in wishes.overrides:
+                design.refuse(
+                    f"{entry.name} of broker {node_id} is a dynamic secret: use --override {entry.name}=VALUE"
+                )
+        elif _STATIC_SOURCE in layers:
+            own[entry.name] = layers[_STATIC_SOURCE]
         elif key is not None and not isinstance(key.default, Required) and entry.name not in PLACE:
             default = layers.get(configs.DEFAULT_SOURCE)
             if default and default != render(key.default, key.type):  # that of an older release of Kafka
@@ -91,8 +107,13 @@ def _is_wanted(name: str, text: str | None, wishes: Wishes, design: Design) -> b
         reason = "it can only be set dynamically"
     elif key is None and foreign.warning_for(name) != "":
         if wishes.engine == KLAMM or name not in wishes.old_settings:
-            reason = "it is not a setting of Kafka 4"
-    elif wishes.engine == KAFKA and name != CLASS_NAME and _names_plugin(name, text or ""):
+            reason = f"it is not a setting of Kafka {KAFKA_RELEASE}"
+    elif wishes.engine == KAFKA and (since := first_release(name, text)) is not None:
+        if wishes.release is None:
+            design.note(f"{name} needs Kafka {since} or later; --kafka-release names the release of the new nodes")
+        elif numbers_of(wishes.release) < numbers_of(since):
+            reason = f"it needs Kafka {since} or later"
+    if not reason and wishes.engine == KAFKA and name != CLASS_NAME and _names_plugin(name, text or ""):
         reason = f"Kafka does not start without the class {text}; if it has the class, use --override"
     if reason and name not in wishes.overrides:
         design.note(f"{name} stays behind: {reason}")

@@ -39,6 +39,7 @@ class Wishes:
     """Where the folder of `--secure` may be."""
     node_secret: str = field(default="", repr=False)
     registry_port: int | None = None
+    """That of the first broker on each machine."""
 
     def overrides_of(self, node_id: int) -> dict[str, str]:
         prefix = f"{node_id}:"
@@ -57,6 +58,7 @@ class NewNode:
     config: Path
     log_dirs: list[Path]
     settings: Mapping[str, str] = field(repr=False)
+    registry_port: int | None = None
 
 
 @dataclass

@@ -1,0 +1,126 @@
+"""What new nodes need to be let in, and to let the same clients in: secrets, and the settings of the authorizer.
+
+Brokers list these without their values, so the values come from this machine and from the user.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from klamm.client.acls import Acl, list_acls
+from klamm.client.blocking import Client
+from klamm.client.wire_client import WireClient
+from klamm.handover.folder import addresses_in, earlier_settings
+from klamm.handover.wishes import Design, Wishes
+from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.request import ANONYMOUS
+from klamm.presets.preset import INTERNAL, MECHANISMS, USER, login_settings
+from klamm.presets.secure_folder import stored_secret
+from klamm.server.config.authorizer_settings import CLASS_NAME, SUPER_USERS, is_open_by_default
+from klamm.server.config.listeners import CONTROLLER_NAMES, LISTENERS, PLAINTEXT, PROTOCOL_MAP
+from klamm.server.config.profiles import CONTROLLER
+from klamm.server.config.values import split_list
+from klamm.server.security.node_secret import NODE_PRINCIPAL, NODE_USER, VARIABLE, node_login, only_for_nodes
+
+_LOGIN: Final = "listener.name.controller.plain.sasl.jaas.config"
+_TIMEOUT_S: Final = 5.0
+
+
+def hidden_values(names: Sequence[str], shown: Mapping[str, str], wishes: Wishes, design: Design) -> dict[str, str]:
+    """The values of the hidden settings `names`. A missing one is an obstacle. `shown`: the broker's other settings."""
+    log_dirs = split_list(shown.get("log.dirs", ""))
+    known = earlier_settings(log_dirs[0], design.cluster_id) if log_dirs else {}
+    known |= {**wishes.old_settings, **wishes.overrides}
+    is_by_secret = _LOGIN in names and _LOGIN not in known and _protocol(shown, CONTROLLER) == "SASL_PLAINTEXT"
+    if is_by_secret and (secret := _accepted_secret(wishes, design)):
+        known = _of_preset(shown, SUPER_USERS in names and SUPER_USERS not in known, design) | known
+        known |= only_for_nodes([INTERNAL, CONTROLLER], secret, {})
+    if missing := [name for name in names if name not in known]:
+        remedy = "name the file of an old node with --old-config, or use --override KEY=VALUE"
+        if is_by_secret and _LOGIN in missing:
+            remedy += (
+                f". After `klamm start --secure`, name its folder with --secure-dir instead; after `--brokers` with "
+                f"ACLs, start klamm and this command with the same {VARIABLE}"
+            )
+        design.refuse(f"brokers do not show the value of {', '.join(missing)}: {remedy}")
+    return {name: known[name] for name in names if name in known}
+
+
+def _accepted_secret(wishes: Wishes, design: Design) -> str:
+    """The password of `klamm-node` that a controller accepts; "" if none is known."""
+    for secret in filter(None, (wishes.node_secret, *map(stored_secret, wishes.secure_dirs))):
+        for address in design.old_controllers:
+            try:
+                with WireClient(address, _TIMEOUT_S, "klamm") as controller:
+                    controller.authenticate(node_login(secret))
+            except KafkaError:
+                break
+            except (OSError, ProtocolError):
+                continue
+            return secret
+    return ""
+
+
+def _of_preset(shown: Mapping[str, str], needs_super_users: bool, design: Design) -> dict[str, str]:
+    """The hidden settings of `--secure`; none if the listeners are not those of a preset."""
+    if shown.get("inter.broker.listener.name") != INTERNAL:
+        return {}
+    protocol, mechanism = next(iter(addresses_in(shown[LISTENERS]))), shown.get("sasl.enabled.mechanisms", "")
+    has_login = protocol.startswith("SASL_") and mechanism in MECHANISMS.values()
+    user = f"User:{USER}" if has_login or shown.get("ssl.client.auth") == "required" else ANONYMOUS
+    if needs_super_users or mechanism == "PLAIN":
+        design.note(
+            f"the users are those of --secure, with {user} as the super user: if klamm was started with another "
+            f"{SUPER_USERS} or login module, repeat that with --override"
+        )
+    if mechanism == "OAUTHBEARER":
+        design.note("the address for tokens ends with klamm: clients need another issuer for the same keys afterwards")
+    return {SUPER_USERS: user, **(login_settings(protocol, mechanism) if has_login else {})}
+
+
+def admit_nodes(settings: dict[str, str]) -> None:
+    """Make `klamm-node` a super user where nodes log in as that, like `klamm start`."""
+    users = [user.strip() for user in settings.get(SUPER_USERS, "").split(";") if user.strip()]
+    if settings.get(CLASS_NAME) and f'username="{NODE_USER}"' in settings.get(_LOGIN, ""):
+        settings[SUPER_USERS] = ";".join(dict.fromkeys([*users, NODE_PRINCIPAL]))
+
+
+def check_access(client: Client, settings: Mapping[str, str], design: Design) -> None:
+    """Add an obstacle if the old nodes, which have these settings, would not let a node in."""
+    name = split_list(settings[CONTROLLER_NAMES].upper())[0]
+    own = addresses_in(settings.get(LISTENERS, "")).get(name)
+    if own is not None and not own.port and not any(map(_listens, design.old_controllers)):
+        design.refuse(
+            "klamm opens no controller listener by itself beside one with TLS or SASL: start it with one in "
+            f"`listeners`, such as {name}://127.0.0.1:9093"
+        )
+    between = settings.get("inter.broker.listener.name") or settings.get("security.inter.broker.protocol", PLAINTEXT)
+    is_anonymous = PLAINTEXT in (_protocol(settings, name), _protocol(settings, between.upper()))
+    users = [user.strip() for user in settings.get(SUPER_USERS, "").split(";")]
+    if design.obstacles or not settings.get(CLASS_NAME) or not is_anonymous or ANONYMOUS in users:
+        return
+    acls = client.run(list_acls([Acl("CLUSTER")]))
+    is_allowed = any(
+        acl.principal in (ANONYMOUS, "User:*") and acl.operation in ("ALL", "CLUSTER_ACTION") for acl in acls
+        if acl.permission == "ALLOW"
+    )  # fmt: skip
+    if not is_allowed and (acls or not is_open_by_default(settings)):
+        design.refuse(
+            f"nodes are {ANONYMOUS} on a PLAINTEXT listener, and the ACLs would refuse them: start the old nodes with "
+            f"that user in {SUPER_USERS}, or with TLS or SASL between nodes"
+        )
+
+
+def _protocol(settings: Mapping[str, str], listener: str) -> str:
+    pairs = (entry.upper().partition(":") for entry in split_list(settings.get(PROTOCOL_MAP, "")))
+    default = PLAINTEXT if listener in split_list(settings[CONTROLLER_NAMES].upper()) else listener
+    return {name.strip(): protocol.strip() for name, _, protocol in pairs}.get(listener, default)
+
+
+def _listens(address: str) -> bool:
+    try:
+        WireClient(address, _TIMEOUT_S).close()
+    except OSError:
+        return False
+    return True
