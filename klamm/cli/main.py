@@ -91,7 +91,8 @@ def add_subcommands(of: argparse.ArgumentParser, package: str, helps: Mapping[st
     """Add a subcommand for each named module of a package. `args.run_subcommand` is the `run` of the chosen one."""
     commands = of.add_subparsers(metavar="COMMAND", required=True)
     for name, line in helps.items():
-        module, sub = importlib.import_module(f"{package}.{name}"), commands.add_parser(name, **_described(line))
+        module = importlib.import_module(f"{package}.{name.replace('-', '_')}")
+        sub = commands.add_parser(name, **_described(line))
         sub.set_defaults(run_subcommand=module.run)
         module.add_arguments(sub)
 

@@ -115,7 +115,7 @@ class Supervisor:
 
     def _on_all_ended(self) -> None:
         if not self._stopping.is_set():
-            self._report_failure("all nodes have ended")
+            self._report_failure("" if any(node.is_handed_over for node in self.nodes) else "all nodes have ended")
             self.stop()
 
     async def _keep_running(self, node: NodeProcess) -> None:
@@ -125,6 +125,9 @@ class Supervisor:
             failure = await asyncio.shield(node.ended)
             if self._stopping.is_set():
                 self._report_failure(failure)
+                break
+            if node.is_handed_over:
+                self._notify()
                 break
             if self.runner.controlled is not None and node.plan.node_id in self.runner.controlled.down:
                 self._notify()

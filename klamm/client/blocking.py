@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeVar
 
 from klamm.client.operation import (
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
     import ssl
 
     from klamm.client.sasl_login import Login
+    from klamm.kproto.schema import Message
 
 R = TypeVar("R")
 
@@ -159,6 +161,19 @@ class Client:
     def versions(self, broker_id: int) -> Mapping[int, tuple[int, int]]:
         """API key -> the versions that a broker supports. Raises KafkaError."""
         return self._connection(broker_id)[1].versions()
+
+    def probe(self, address: str, request: Message, timeout_s: float, *, is_broker: bool) -> Any:
+        """The response to ApiVersions on a connection of its own, which needs no login; None if there is none.
+
+        The listener of a controller may have TLS or not, whatever that for clients has.
+        """
+        for tls in [self._tls] if is_broker else dict.fromkeys([None, self._tls]):
+            with (
+                suppress(OSError, ProtocolError, KafkaError),
+                WireClient(address, timeout_s, self._client_id, tls) as connection,
+            ):
+                return connection.ask_newest(request, message_class("ApiVersionsResponse"))
+        return None
 
     def _forget(self) -> None:
         self._topics.clear()

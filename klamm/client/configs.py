@@ -29,11 +29,14 @@ Setting = DescribeConfigsResponse.DescribeConfigsResult.DescribeConfigsResourceR
 
 
 def describe_configs(
-    resource_type: int, names: Iterable[str], *, with_synonyms: bool = False
+    resource_type: int, names: Iterable[str], *, with_synonyms: bool = False, keys: Iterable[str] = ()
 ) -> Operation[dict[str, list[Setting]]]:
-    """Resource -> its settings, for several topics or one broker. Topics that do not exist are left out."""
-    resource = DescribeConfigsRequest.DescribeConfigsResource
-    rows = [resource(resource_type=resource_type, resource_name=name, configuration_keys=None) for name in names]
+    """Resource -> its settings, for several topics or one broker. Topics that do not exist are left out.
+
+    `keys`: only these settings.
+    """
+    resource, only = DescribeConfigsRequest.DescribeConfigsResource, list(keys) or None
+    rows = [resource(resource_type=resource_type, resource_name=name, configuration_keys=only) for name in names]
     if not rows:
         return {}
     request = DescribeConfigsRequest(resources=rows, include_synonyms=with_synonyms)

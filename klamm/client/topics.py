@@ -20,6 +20,7 @@ from klamm.client.routing import (
 )
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from klamm.kproto.messages.create_partitions import CreatePartitionsRequest
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.delete_records import DeleteRecordsRequest
@@ -119,20 +120,52 @@ def add_config(topics: Iterable[Topic]) -> Operation[None]:
 
 def list_reassignments() -> Operation[dict[TopicPartition, tuple[list[int], list[int]]]]:
     """The partitions that are moving, with the replicas that are added and removed."""
+    rows = yield from _reassignments()
+    return {key: (list(row.adding_replicas), list(row.removing_replicas)) for key, row in rows.items()}
+
+
+def reassignment_targets() -> Operation[dict[TopicPartition, list[int]]]:
+    """The partitions that are moving, with the replicas that they will have."""
+    rows = yield from _reassignments()
+    return {key: [one for one in row.replicas if one not in row.removing_replicas] for key, row in rows.items()}
+
+
+def _reassignments() -> Operation[dict[TopicPartition, Any]]:
     request = ListPartitionReassignmentsRequest(timeout_ms=TIMEOUT_MS)
     (response,) = yield from send_to_controller(request, lambda response: [response])
     check(response)
-    return {
-        (topic.name, row.partition_index): (list(row.adding_replicas), list(row.removing_replicas))
-        for topic in response.topics
-        for row in topic.partitions
-    }
+    return {(topic.name, row.partition_index): row for topic in response.topics for row in topic.partitions}
 
 
-def log_sizes(broker_id: int) -> Operation[dict[TopicPartition, int]]:
-    """The bytes of each replica on a broker."""
+def reassign(
+    targets: Mapping[TopicPartition, Sequence[int]], *, keeps_count: bool = False
+) -> Operation[dict[TopicPartition, KafkaError]]:
+    """Begin to move partitions to these replicas. Returns the errors of those that were refused.
+
+    `keeps_count`: a change of the number of replicas is refused. This needs Kafka 4.1.
+    """
+    topic = AlterPartitionReassignmentsRequest.ReassignableTopic
+    rows: dict[str, list[Any]] = {}
+    for (name, index), replicas in targets.items():
+        rows.setdefault(name, []).append(topic.ReassignablePartition(partition_index=index, replicas=list(replicas)))
+    request = AlterPartitionReassignmentsRequest(
+        timeout_ms=TIMEOUT_MS,
+        allow_replication_factor_change=not keeps_count,
+        topics=[topic(name=name, partitions=rows[name]) for name in rows],
+    )
+    (response,) = yield from send_to_controller(request, lambda response: [response])
+    check(response)
+    results = (((one.name, row.partition_index), row) for one in response.responses for row in one.partitions)
+    return {partition: error_of(row) for partition, row in results if row.error_code}
+
+
+def log_sizes(broker_id: int, *, is_strict: bool = False) -> Operation[dict[TopicPartition, int]]:
+    """The bytes of each replica on a broker. A user who may not ask gets none, or an error if `is_strict`."""
     sizes: dict[TopicPartition, int] = {}
-    for directory in (yield Send(broker_id, DescribeLogDirsRequest(topics=None))).results:
+    response = yield Send(broker_id, DescribeLogDirsRequest(topics=None))
+    if is_strict:
+        check(response)
+    for directory in response.results:
         for topic in directory.topics:
             sizes |= {(topic.name, row.partition_index): row.partition_size for row in topic.partitions}
             yield

@@ -158,3 +158,8 @@ def _index(wishes: Wishes) -> dict[str, Any]:
     if not index.keys() >= {"cluster_id", "engine", "nodes", "client_listener", "old_controllers"}:
         raise ValueError(f"{wishes.directory} is not the folder of a hand-over, and not empty: choose another --dir")
     return index
+
+
+def cluster_of(wishes: Wishes) -> str:
+    """The id of the cluster for which the folder was written."""
+    return str(_index(wishes)["cluster_id"])

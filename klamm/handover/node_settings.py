@@ -31,7 +31,7 @@ PLACE: Final = frozenset({
     AUTO_JOIN,
 })  # fmt: skip
 """They say who and where a node is, so no other node can take them over."""
-_INTERNAL_TOPICS: Final = {
+INTERNAL_TOPICS: Final = {
     "__consumer_offsets": "offsets.topic.num.partitions",
     "__transaction_state": "transaction.state.log.num.partitions",
     "__share_group_state": "share.coordinator.state.topic.num.partitions",
@@ -50,7 +50,7 @@ def inherited(
     """Old broker -> its settings for a new node, with those of PLACE as they are. `described` has the synonyms."""
     counts = Counter(partition.topic for partition in state.partitions)
     # The coordinator of a group is computed from the setting, so it must match the topic.
-    actual = {name: str(counts[topic]) for topic, name in _INTERNAL_TOPICS.items() if topic in counts}
+    actual = {name: str(counts[topic]) for topic, name in INTERNAL_TOPICS.items() if topic in counts}
     result = {}
     for node_id, entries in described.items():
         own = _own(node_id, entries, wishes, design)

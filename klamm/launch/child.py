@@ -2,8 +2,8 @@
 
 The first line on the child's standard input is its plan, as JSON: a command line would show the passwords to all users.
 Later lines are `leave`, `stop`, and `call` for a part of a control. The child also stops when the pipe closes, so it
-ends with its parent. It responds on its standard output with `serving`, `left` and `result`, and logs to its standard
-error.
+ends with its parent. It responds on its standard output with `serving`, `left` and `result`, says `handed-over` if it
+ends for that reason, and logs to its standard error.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class NodeProcess:
         self.name = f"node-{plan.node_id}"
         self._logs = log_format, log_level
         self._loop = asyncio.get_running_loop()
-        self.is_ready = False
+        self.is_ready = self.is_handed_over = False
         self.ended: asyncio.Future[str] = self._loop.create_future()
         self.process: processes.ChildProcess | None = None
         """None while it is not running."""
@@ -114,6 +114,7 @@ class NodeProcess:
             if (waiting := self._calls.get(message["number"])) is not None and not waiting.done():
                 waiting.set_result(_unpickled(message["value"]))
             return
+        self.is_handed_over |= message["event"] == "handed-over"
         if message["event"] == "serving":
             self.serving, self.is_ready = Serving(**message["serving"]), True
         if not self._response.done():
@@ -168,6 +169,10 @@ async def main() -> int:
         if not call.cancelled():
             respond("result", number=number, value=_pickled(call.exception() or call.result()))
 
+    def serving() -> None:
+        respond("serving", serving=node.serving._asdict())
+        node.node.handed_over.add_done_callback(lambda _: respond("handed-over"))
+
     processes.on_stop(stopping.set)
     processes.on_user_signal(lambda: None)  # meant for the parent, which restarts the nodes
     processes.watch_parent(lines.put_nowait, lambda: lines.put_nowait(b"stop"))
@@ -182,7 +187,7 @@ async def main() -> int:
     commands = asyncio.ensure_future(follow_commands())
     try:
         runner = Runner(ClusterPlan(ClusterSpec(), [plan]), [node])
-        return await serve(runner, stopping, lambda: respond("serving", serving=node.serving._asdict()))
+        return await serve(runner, stopping, serving)
     finally:
         commands.cancel()
         with contextlib.suppress(OSError):

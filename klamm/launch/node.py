@@ -143,6 +143,7 @@ class NodeInProcess:
         self._services = {} if services is None else services.running
         self.is_ready = True
         node.failed.add_done_callback(lambda _: self._end(node, is_clean=False))
+        node.handed_over.add_done_callback(lambda _: self._end(node, is_clean=True))
 
     async def _complete(self, node: Node) -> None:
         """What the plan asks of a node that runs."""

@@ -171,6 +171,20 @@ BOOTSTRAP: Final[Mapping[str, int]] = default_levels(METADATA_VERSION_LATEST)
 """The levels that `kafka-storage format` of 4.4 finalizes, in its order. kraft.version is not a metadata record."""
 
 
+KLAMM_FEATURE: Final = "klamm"
+"""Tells klamm from Kafka. A node lists it in ApiVersions, but only for a client whose software is `ASKING_SOFTWARE`."""
+ASKING_SOFTWARE: Final = "klamm-cluster"
+LEAVING_PREFIX: Final = "klamm.leaving."
+
+
+def leaving_setting(node_id: int) -> str:
+    """The default setting of all brokers that marks a node which a hand-over replaces.
+
+    The id is in the name, because Kafka shows the names of settings that it does not know, but not their values.
+    """
+    return f"{LEAVING_PREFIX}{node_id}"
+
+
 def is_delegation_token_supported(metadata_version: int) -> bool:
     """Whether there are records for delegation tokens: from 3.6-IV2 on."""
     return metadata_version >= 14

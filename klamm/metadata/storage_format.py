@@ -28,6 +28,8 @@ from klamm.tuples import NamedTuple
 METADATA_PARTITION_DIR = "__cluster_metadata-0"
 ACCEPT_LOSS = "klamm.accept-loss"
 """With a file of this name in a log directory, one start goes on without what is missing. Kafka ignores the file."""
+HANDED_OVER = "klamm.handed-over"
+"""A file of this name is beside the metadata log of a node that has left its cluster. It would come back empty."""
 
 
 class StorageError(Exception):
@@ -108,6 +110,11 @@ def _format_missing(log_dirs: LogDirs, existing: MetaProperties | None, options:
         reason = metadata_dir.reason
         raise StorageError(f"{metadata_dir.path}, the directory of the metadata log, cannot be used: {reason}")
     if existing is not None:
+        if log_dirs.disk.exists(mark := f"{metadata_dir.path}/{HANDED_OVER}"):
+            raise StorageError(
+                f"node {existing.node_id} has left cluster {existing.cluster_id} in a hand-over: the new nodes have "
+                f"its data. For a new cluster, use another data directory. To join the same one again, delete {mark}"
+            )
         if existing.node_id != options.node_id:
             raise StorageError(
                 f"log.dirs belong to node {existing.node_id}, but node.id={options.node_id} is configured"

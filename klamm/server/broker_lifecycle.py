@@ -78,6 +78,7 @@ class BrokerLifecycle:
         # As in Kafka, so that the session survives one heartbeat without a response.
         self._request_timeout_ms = session_ms / 2
         self._registration_timeout_ms = registration_timeout_ms
+        self._registered: tuple[Sequence[Endpoint], str | None] = (), None
         self._is_fenced = True
         self._is_stopping = False
         self._is_outdated = False
@@ -89,7 +90,7 @@ class BrokerLifecycle:
 
     async def register(self, listeners: Sequence[Endpoint], rack: str | None = None) -> None:
         """Register this broker, still fenced. Raises KafkaError if the controller refuses it."""
-        row = BrokerRegistrationRequest
+        row, self._registered = BrokerRegistrationRequest, (listeners, rack)
         supported = dict(features.SUPPORTED)
         if any(directory.ignores_case for directory in self._log_dirs.online):
             supported[IGNORES_CASE] = VersionRange(0, 1)
@@ -127,6 +128,10 @@ class BrokerLifecycle:
                     raise
                 _logger.info("registration failed, retrying: %s", error)
             await self.pause(_REGISTRATION_RETRY_MS)
+
+    async def register_again(self) -> None:
+        """After the running broker was unregistered. Its next heartbeat unfences it. Raises KafkaError."""
+        await self.register(*self._registered)
 
     def _reason(self, code: int) -> str | None:
         """Why the controller has refused this broker, if its metadata shows it: the response has only the code."""

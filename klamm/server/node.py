@@ -7,6 +7,7 @@ services. It stops in the reverse order. A subsystem is a `Service` in `Node._ne
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -14,9 +15,10 @@ from typing import TYPE_CHECKING
 from klamm.kproto.errors import KafkaError
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk.disk import RealDisk
-from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
+from klamm.metadata.features import leaving_setting
+from klamm.metadata.image.image import BROKER_RESOURCE, EMPTY, MetadataDelta, MetadataImage
 from klamm.metadata.node_metadata import MetadataNode
-from klamm.metadata.storage_format import FormatOptions, StorageError, open_storage
+from klamm.metadata.storage_format import HANDED_OVER, FormatOptions, StorageError, metadata_directory, open_storage
 from klamm.runtime.clock import Clock, SystemClock
 from klamm.runtime.entropy import Entropy, SystemEntropy
 from klamm.runtime.io_thread import InlineIo, IoThread, NewIo, new_thread_io
@@ -45,6 +47,7 @@ from klamm.server.quotas.service import ClientQuotaService
 from klamm.server.security.acl_changes import AclChanges
 from klamm.server.security.outgoing import channels_to_brokers, channels_to_controllers
 from klamm.server.start_watch import StartWatch, no_leader
+from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
     from klamm.log.cleaner.child import CleanerChild
@@ -101,6 +104,9 @@ class Node:
         self._registrar: ControllerRegistrar | None = None
         self.failed: asyncio.Future[str]
         """Resolved with the reason when the node cannot continue; its owner must then `halt` it if it has started."""
+        self.handed_over: asyncio.Future[None]
+        """Resolved when a hand-over has removed the node from its cluster; its owner should then `stop` it."""
+        self._leaving: asyncio.Task[None] | None = None
         self._starting: asyncio.Task[None] | None = None
         self._is_interrupted = False
 
@@ -117,7 +123,7 @@ class Node:
         `progress(done, total)` is called with the number of loaded logs, on any thread.
         """
         loop = asyncio.get_running_loop()
-        self.failed = loop.create_future()
+        self.failed, self.handed_over = loop.create_future(), loop.create_future()
         self._progress = progress
         self.clock = self._clock or SystemClock(loop)
         self.runtime = Runtime(self.clock, self._kafka_clock, self._new_io or new_thread_io)
@@ -149,6 +155,7 @@ class Node:
         finally:
             watch.end()
         self._starting = None
+        self._check_leaving(self.metadata.image)
         took_ms = self.clock.monotonic_ms() - started_ms
         log.info("started node %d on %s in %.0f ms", self.node_id, self.bootstrap_servers, took_ms)
 
@@ -321,6 +328,27 @@ class Node:
     def _on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
         for service in self._started:
             service.on_image(delta, image)
+        if self._starting is None:
+            self._check_leaving(image)
+
+    def _check_leaving(self, image: MetadataImage) -> None:
+        if self._leaving is None and leaving_setting(self.node_id) in image.config(BROKER_RESOURCE, ""):
+            self._leaving = asyncio.ensure_future(self._await_hand_over())
+
+    async def _await_hand_over(self) -> None:
+        with importing():
+            from klamm.server.leaving import await_removal
+
+        if not await await_removal(self.broker):
+            self._leaving = None
+            return
+        self._has_left = True
+        self._leave_cluster()
+        directory = metadata_directory(self.log_dirs, self.config.metadata_log_dir)
+        with contextlib.suppress(OSError):  # without the file, the next start joins the cluster as an empty node
+            directory.disk.write_atomic(f"{directory.path}/{HANDED_OVER}", b"")
+        log.info("node %d has handed everything over, and has left the cluster", self.node_id)
+        self.handed_over.set_result(None)
 
     def _on_leadership(self, partition: Partition, leads: bool) -> None:
         for service in self._services:
@@ -392,6 +420,8 @@ class Node:
         self.log_dirs.release()
 
     async def _stop_services(self) -> None:
+        if self._leaving is not None:
+            self._leaving.cancel()
         for service in reversed(self._services):
             await service.stop()
 

@@ -1,4 +1,4 @@
-"""`klamm cluster`: the state of a running cluster, klamm or real Kafka, and rolling restarts."""
+"""`klamm cluster`: the state of a running cluster, klamm or real Kafka, rolling restarts, and hand-overs."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from klamm.cli.main import add_subcommands
 _COMMANDS: Final = {
     "status": "show the nodes, quorum, partitions and problems of a running cluster",
     "restart": "restart the nodes of a cluster on this machine, one after another",
+    "hand-over": "move a running cluster from klamm to Apache Kafka, or back",
 }
 
 

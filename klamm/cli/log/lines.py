@@ -7,6 +7,8 @@ from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from klamm.system.amounts import size_text
+
 _Fact = dict[str, Any]
 
 
@@ -26,15 +28,6 @@ def time_text(timestamp: int) -> str:
     except (OverflowError, OSError, ValueError):
         return str(timestamp)
     return f"{text}.{timestamp % 1000:03d}Z"
-
-
-def size_text(size: int) -> str:
-    """A size with its unit."""
-    value, units = float(size), ["bytes", "KB", "MB", "GB"]
-    while value >= 10_000 and len(units) > 1:
-        value /= 1024
-        del units[0]
-    return f"{value:.0f} {units[0]}"
 
 
 def _json(value: Any) -> str:

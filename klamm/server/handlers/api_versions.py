@@ -23,7 +23,7 @@ from klamm.kproto.apis import Api
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from klamm.kproto.request import RequestContext
-from klamm.metadata.features import KRAFT_VERSION, SUPPORTED, TRANSACTION_VERSION
+from klamm.metadata.features import ASKING_SOFTWARE, KLAMM_FEATURE, KRAFT_VERSION, SUPPORTED, TRANSACTION_VERSION
 from klamm.server.broker import Broker
 from klamm.server.network.api_table import served_apis
 
@@ -86,6 +86,9 @@ def handle(broker: Broker, context: RequestContext, request: ApiVersionsRequest)
     if context.api_version >= 3:
         has_v2 = on_controller or all(highest(key) >= version for key, version in _TRANSACTIONS_V2.items())
         _add_features(broker, context.api_version, response, None if has_v2 else TRANSACTION_VERSION)
+        if request.client_software_name == ASKING_SOFTWARE:
+            own = ApiVersionsResponse.SupportedFeatureKey(name=KLAMM_FEATURE, min_version=1, max_version=1)
+            response.supported_features.append(own)
     return response
 
 

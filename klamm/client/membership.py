@@ -1,0 +1,54 @@
+"""Adds and removes the voters of a quorum, and removes the registrations of nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from klamm.client.operation import ANY_BROKER, Operation, Send, check
+from klamm.kproto import errors
+from klamm.kproto.messages.add_raft_voter import AddRaftVoterRequest
+from klamm.kproto.messages.remove_raft_voter import RemoveRaftVoterRequest
+from klamm.kproto.messages.unregister_broker import UnregisterBrokerRequest
+from klamm.kproto.messages.unregister_controller import UnregisterControllerRequest
+from klamm.kproto.schema import Message
+from klamm.kproto.uuids import uuid_bytes
+
+_ADD_TIMEOUT_MS: Final = 10_000
+
+
+def add_voter(cluster_id: str, node_id: int, directory_id: str, listener: tuple[str, str, int]) -> Operation[None]:
+    """Make a controller that has caught up a voter. `listener`: name, host and port. It may be a voter already."""
+    name, host, port = listener
+    request = AddRaftVoterRequest(
+        cluster_id=cluster_id,
+        timeout_ms=_ADD_TIMEOUT_MS,
+        voter_id=node_id,
+        voter_directory_id=uuid_bytes(directory_id),
+        listeners=[AddRaftVoterRequest.Listener(name=name, host=host, port=port)],
+    )
+    yield from _change(request, [errors.DUPLICATE_VOTER])
+
+
+def remove_voter(cluster_id: str, node_id: int, directory_id: str) -> Operation[None]:
+    """It may be removed already."""
+    request = RemoveRaftVoterRequest(
+        cluster_id=cluster_id, voter_id=node_id, voter_directory_id=uuid_bytes(directory_id)
+    )
+    yield from _change(request, [errors.VOTER_NOT_FOUND])
+
+
+def unregister_broker(node_id: int) -> Operation[None]:
+    """It may be unregistered already. Its replicas stay assigned to it."""
+    yield from _change(UnregisterBrokerRequest(broker_id=node_id), [errors.BROKER_ID_NOT_REGISTERED])
+
+
+def unregister_controller(node_id: int) -> Operation[None]:
+    """It may be unregistered already. Needs metadata.version 4.4-IV2."""
+    yield from _change(UnregisterControllerRequest(controller_id=node_id), [errors.CONTROLLER_ID_NOT_REGISTERED])
+
+
+def _change(request: Message, if_done: Collection[int]) -> Operation[None]:
+    response = yield Send(ANY_BROKER, request)
+    if response.error_code not in if_done:
+        check(response)

@@ -1,0 +1,213 @@
+"""What is in the way of a hand-over. Each check yields sentences with the cause and the remedy."""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.client import configs, topics
+from klamm.client.cluster import BROKER, ClusterState
+from klamm.client.operation import Operation, Send, check
+from klamm.handover import members, throttle
+from klamm.handover.members import counted, nodes_text
+from klamm.handover.node_settings import INTERNAL_TOPICS
+from klamm.handover.plan import Plan, bytes_to_copy, settings_of
+from klamm.handover.wishes import KLAMM, Wishes
+from klamm.kproto import apis
+from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest
+from klamm.launch.ports import is_free
+from klamm.metadata import features
+from klamm.server.config.local_cluster import AUTO_JOIN
+from klamm.system.amounts import size_text
+from klamm.system.trees import disk_space
+
+if TYPE_CHECKING:
+    from klamm.client.blocking import Client
+
+CORDONED: Final = "cordoned.log.dirs"
+_KEEPING_DATA: Final = (
+    "authorizer.class.name", "log.cleanup.policy", "log.retention.bytes", "log.retention.hours",
+    "log.retention.minutes", "log.retention.ms", "offsets.retention.minutes",
+)  # fmt: skip
+"""With other values than the old brokers have, a new one deletes records or serves strangers."""
+_MIN_IN_SYNC, _TIERED = "min.insync.replicas", "remote.storage.enable"
+_FIRST_RELEASE: Final = "4.1"
+_PREVIEWS: Final = {features.SHARE_VERSION: 1}
+"""Levels that Kafka 4.1 supports, although its new clusters do not have them."""
+_NAMES_MAX: Final = 3
+
+
+def before_start(client: Client, plan: Plan, wishes: Wishes, *, is_throttled: bool) -> list[str]:
+    """All that shows without the new nodes. Raises KafkaError."""
+    if plan.unknown:
+        return [f"no response from {nodes_text(plan.unknown)}: start it, or move its replicas and unregister it"]
+    if not plan.old:
+        return []
+    names = sorted({topic for topic, _ in plan.targets})
+    settings = client.run(configs.describe_configs(configs.TOPIC, names, keys=[_MIN_IN_SYNC, _TIERED]))
+    of_topics = {name: {row.name: row.value or "" for row in rows} for name, rows in settings.items()}
+    of_old = {node_id: client.run(settings_of(node_id)) for node_id in plan.old & plan.sizes.keys()}
+    obstacles = [
+        *_feature_levels(plan, wishes),
+        *_old_nodes(plan, of_old, {node_id: client.versions(node_id) for node_id in of_old}),
+        *_replicas(plan, wishes, of_topics),
+        *_local_disks(plan, wishes),
+    ]
+    if not plan.is_resumed and throttle.MARK not in plan.defaults:
+        obstacles += client.run(_others_work(plan, of_old, is_throttled))
+    return obstacles
+
+
+def _feature_levels(plan: Plan, wishes: Wishes) -> Iterator[str]:
+    level = plan.levels.get(features.METADATA_VERSION, 0)
+    if not plan.levels.get(features.KRAFT_VERSION) and not plan.old.isdisjoint(members.voter_ids(plan.state)):
+        yield (
+            "the voters are static (controller.quorum.voters), so no controller can join: run `kafka-features upgrade "
+            "--feature kraft.version=1` first"
+        )
+    if wishes.engine == KLAMM:
+        if reason := features.unsupported_level(plan.levels) or features.reason_not_writable(level):
+            yield f"klamm cannot take this cluster over: {reason}"
+        return
+    if wishes.release is None:
+        return
+    try:
+        highest = features.default_levels(features.metadata_version_of(wishes.release))
+    except ValueError:
+        return  # a release after those that klamm knows; it supports their levels
+    if highest[features.METADATA_VERSION] < features.metadata_version_of(_FIRST_RELEASE):
+        yield f"a hand-over needs Kafka {_FIRST_RELEASE} or newer, not {wishes.release}"
+    elif level > highest[features.METADATA_VERSION]:
+        yield (
+            f"metadata.version is {features.level_name(level)}, which cannot be lowered to that of Kafka "
+            f"{wishes.release}: use Kafka {members.release_of(level)} or newer. A cluster for an older release begins "
+            "with `klamm start --release-version`"
+        )
+    else:
+        for name, used in plan.levels.items():
+            limit = max(highest.get(name, 0), _PREVIEWS.get(name, 0))
+            if used > limit and name != features.KRAFT_VERSION:
+                yield f"{name} is {used}, and Kafka {wishes.release} supports up to {limit}: use a newer release"
+
+
+def _old_nodes(
+    plan: Plan, settings: Mapping[int, Mapping[str, str]], versions: Mapping[int, Mapping[int, tuple[int, int]]]
+) -> Iterator[str]:
+    if early := [node_id for node_id in versions if versions[node_id][apis.ALTER_PARTITION_REASSIGNMENTS][1] < 1]:
+        yield f"a hand-over needs the requests of Kafka {_FIRST_RELEASE}, and they are missing on {nodes_text(early)}"
+    if joining := [node_id for node_id, each in settings.items() if each.get(AUTO_JOIN) == "true"]:
+        yield f"{AUTO_JOIN} is on for {nodes_text(joining)}, which would vote again after the removal: switch it off"
+    seen = {(one.topic, one.index) for one in plan.state.partitions}
+    stored = {partition for node_id in settings for partition in plan.sizes[node_id]}
+    if hidden := {topic for topic, _ in stored - seen}:
+        yield (
+            f"the old nodes store {counted(len(hidden), 'topic')} that this user cannot see: use --command-config with "
+            "a user who may describe all topics"
+        )
+    if not plan.is_resumed and (offline := [f"{one.topic}-{one.index}" for one in plan.state.offline]):
+        yield f"no leader can send the records of {_some(offline)}: see `klamm cluster status`"
+
+
+def _replicas(plan: Plan, wishes: Wishes, settings: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
+    if not plan.staying:
+        return  # the design has named the cause
+    if not plan.controllers or not plan.racks:
+        role = "broker" if plan.controllers else "controller"
+        yield f"there is no {role} among the new {nodes_text(plan.staying)}: start one, with process.roles={role}"
+        return
+    brokers, factor = len(plan.racks), wishes.replication_factor
+    if factor is not None and factor > brokers:
+        yield f"--replication-factor {factor} needs as many new brokers, not {brokers}: use --brokers {factor}"
+    now = {(one.topic, one.index): one.replicas for one in plan.state.partitions}
+    fewer = {
+        key[0]: len(ids) for key, ids in plan.targets.items() if len(ids) < len(plan.old.intersection(now.get(key, ())))
+    }
+    if fewer and factor is None:
+        yield (
+            f"{counted(brokers, 'new broker')} cannot hold all replicas of {_some(list(fewer))}: use more with "
+            f"--brokers, or accept fewer replicas with --replication-factor {brokers}"
+        )
+    if strict := [name for name, count in fewer.items() if int(settings.get(name, {}).get(_MIN_IN_SYNC) or 1) > count]:
+        yield f"{_some(strict)} would have fewer replicas than {_MIN_IN_SYNC}: lower that setting with kafka-configs"
+    if wishes.engine == KLAMM and (tiered := [name for name, each in settings.items() if each.get(_TIERED) == "true"]):
+        yield f"klamm has no tiered storage, and could not read the older records of {_some(tiered)}"
+
+
+def _local_disks(plan: Plan, wishes: Wishes) -> Iterator[str]:
+    """The old nodes delete a partition only when it has moved, so their space does not count."""
+    lacking, disks = bytes_to_copy(plan.targets, plan.sizes), dict[int, tuple[str, list[int]]]()
+    for node in plan.nodes:
+        if (
+            node.log_dirs
+            and node.address
+            and (wishes.is_local or is_free(node.address.rpartition(":")[0].strip("[]"), 0))
+        ):
+            path = str(next(each for each in (node.log_dirs[0], *node.log_dirs[0].parents) if each.exists()))
+            disks.setdefault(os.stat(path).st_dev, (path, []))[1].append(node.node_id)
+    for path, node_ids in disks.values():
+        yield from _space(node_ids, lacking, disk_space(path)[1], path)
+
+
+def _space(node_ids: list[int], lacking: Mapping[int, int], usable: int, place: str) -> Iterator[str]:
+    if (needed := sum(lacking.get(node_id, 0) for node_id in node_ids)) > usable:
+        yield (
+            f"{size_text(needed)} would move to {nodes_text(node_ids)}, but {place} has {size_text(usable)} free: make "
+            "room, or choose another disk with --dir or log.dirs"
+        )
+
+
+def _others_work(plan: Plan, settings: Mapping[int, Mapping[str, str]], is_throttled: bool) -> Operation[list[str]]:
+    """Reassignments and throttles that somebody else has begun."""
+    obstacles = []
+    is_undoing = bool(members.leaving_ids(plan.defaults))
+    if not is_undoing and (moving := (yield from topics.reassignment_targets())):
+        names = [f"{topic}-{index}" for topic, index in moving]
+        obstacles.append(f"a reassignment of {_some(names)} is in progress: wait for its end, or cancel it")
+    if is_throttled:
+        places = yield from throttle.throttled_topics(sorted({one.topic for one in plan.state.partitions}))
+        places += [f"broker {node_id}" for node_id, each in settings.items() if any(map(each.get, throttle.RATES))]
+        if places:
+            obstacles.append(
+                f"a replication throttle is set for {_some(places)}: remove it, or leave it as it is with --throttle 0"
+            )
+    return obstacles
+
+
+def after_joining(plan: Plan, state: ClusterState, lacking: Mapping[int, int]) -> Operation[list[str]]:
+    """What only the running new brokers show. They may have been started with other files than the command's."""
+    obstacles: list[str] = []
+    model = next((node_id for node_id in members.serving_brokers(state) if node_id in plan.old), None)
+    old = {} if model is None else (yield from settings_of(model))
+    counts, files = Counter(one.topic for one in state.partitions), {one.node_id: one.settings for one in plan.nodes}
+    disks: dict[tuple[str, int], tuple[int, list[int]]] = {}
+    for node in (node for node in state.nodes if node.node_id in plan.racks and BROKER in node.roles):
+        new, name = (yield from settings_of(node.node_id)), f"broker {node.node_id}"
+        for key in _KEEPING_DATA if old else ():
+            written = files.get(node.node_id, {}).get(key, old.get(key, "")).replace(" ", "")
+            if new.get(key, "") not in (old.get(key, ""), written):
+                values = f"{new.get(key) or 'no value'}, and the old ones have {old.get(key) or 'no value'}"
+                obstacles.append(f"for {key}, {name} has {values}: set it in its server.properties, and restart it")
+        for topic, key in INTERNAL_TOPICS.items():
+            if topic in counts and new.get(key) != str(counts[topic]):
+                obstacles.append(
+                    f"{topic} has {counted(counts[topic], 'partition')}, but {name} has {key}={new.get(key)}, so it "
+                    f"would look for the wrong coordinators: set it to {counts[topic]}, and restart the broker"
+                )
+        if new.get(CORDONED) == "*":
+            obstacles.append(f"{name} accepts no partitions: delete its {CORDONED} with kafka-configs")
+        response: Any = yield Send(node.node_id, DescribeLogDirsRequest(topics=[]))
+        check(response)
+        volumes = {row.total_bytes: row.usable_bytes for row in response.results if row.usable_bytes >= 0}
+        if volumes:  # those of one size on one host are taken for the same
+            disk = node.address.rpartition(":")[0], sum(volumes)
+            disks.setdefault(disk, (sum(volumes.values()), []))[1].append(node.node_id)
+    for (host, _), (usable, node_ids) in disks.items():
+        obstacles += _space(node_ids, lacking, usable, f"the disk on {host}")
+    return obstacles
+
+
+def _some(names: list[str]) -> str:
+    more = f" and {len(names) - _NAMES_MAX:,} more" if len(names) > _NAMES_MAX else ""
+    return ", ".join(sorted(names)[:_NAMES_MAX]) + more

@@ -1,0 +1,40 @@
+"""Chooses the new replicas of partitions. It has no I/O."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+
+from klamm.kproto.request import TopicPartition
+
+
+def place(
+    assigned: Mapping[TopicPartition, Sequence[int]], racks: Mapping[int, str | None], replication_factor: int | None
+) -> dict[TopicPartition, list[int]]:
+    """New replicas for the partitions that have some outside `racks`, which has the brokers that stay.
+
+    Replicas on these brokers stay where they are. A partition spreads over the racks first, and then a topic over the
+    brokers, with its replicas and with its leaders. Without a `replication_factor` it keeps its number of replicas.
+    """
+    replicas, leaders = Counter[object](), Counter[object]()
+    """By broker, and by topic and broker."""
+
+    def count(topic: str, chosen: Sequence[int]) -> None:
+        replicas.update([*chosen, *((topic, node_id) for node_id in chosen)])
+        leaders.update([chosen[0], (topic, chosen[0])])
+
+    moving = {partition for partition, ids in assigned.items() if not racks.keys() >= set(ids)}
+    for partition in assigned.keys() - moving:
+        count(partition[0], assigned[partition])
+    targets = {}
+    for partition in sorted(moving):
+        topic, wanted = partition[0], min(replication_factor or len(assigned[partition]), len(racks))
+        chosen = [node_id for node_id in assigned[partition] if node_id in racks][:wanted]
+        while len(chosen) < wanted:
+            used = Counter(racks[node_id] for node_id in chosen)
+            free = racks.keys() - chosen
+            chosen.append(min((used[racks[one]], replicas[topic, one], replicas[one], one) for one in free)[-1])
+        chosen.sort(key=lambda one: (leaders[topic, one], leaders[one], one))
+        count(topic, chosen)
+        targets[partition] = chosen
+    return targets

@@ -1,0 +1,140 @@
+"""What a hand-over is going to do. Making the plan only reads the cluster, and the folder of an earlier run."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from klamm.client import configs, topics
+from klamm.client.cluster import BROKER, CONTROLLER, ClusterState, describe_cluster
+from klamm.client.operation import Operation
+from klamm.handover import members, new_nodes
+from klamm.handover.folder import addresses_in
+from klamm.handover.members import Software, nodes_text
+from klamm.handover.placement import place
+from klamm.handover.wishes import Design, NewNode, Wishes
+from klamm.kproto.request import TopicPartition
+from klamm.server.config.client_listener import advertised_host
+from klamm.server.config.listeners import ADVERTISED, CONTROLLER_NAMES, LISTENERS
+
+if TYPE_CHECKING:
+    from klamm.client.blocking import Client
+
+Listener = tuple[str, str, int]
+_PROBE_TIMEOUT_S: Final = 10.0
+
+
+@dataclass
+class Plan:
+    state: ClusterState
+    software: Mapping[int, Software]
+    levels: Mapping[str, int]
+    defaults: Mapping[str, str | None]
+    """The dynamic defaults of all brokers."""
+    design: Design
+    """Its notes and obstacles are those of the whole plan. It has nodes only if their files are still to be written."""
+    old: set[int] = field(default_factory=set)
+    unknown: set[int] = field(default_factory=set)
+    """Nodes that do not respond, so they may be old or new."""
+    nodes: list[NewNode] = field(default_factory=list)
+    """The new nodes that have files."""
+    racks: dict[int, str | None] = field(default_factory=dict)
+    """Of the brokers that stay."""
+    controllers: dict[int, Listener | None] = field(default_factory=dict)
+    """Those that stay. One that votes already needs no listener."""
+    sizes: dict[int, dict[TopicPartition, int]] = field(default_factory=dict)
+    """The bytes of the replicas on each broker that runs."""
+    targets: dict[TopicPartition, list[int]] = field(default_factory=dict)
+    is_resumed: bool = False
+
+    @property
+    def staying(self) -> set[int]:
+        return self.racks.keys() | self.controllers.keys()
+
+
+def make_plan(client: Client, wishes: Wishes) -> Plan:
+    """Raises KafkaError; ValueError and OSError for the folder."""
+    state = client.run(describe_cluster())
+    software = members.software_of(client, state, _PROBE_TIMEOUT_S)
+    levels, defaults = client.run(members.feature_levels()), client.run(members.default_settings())
+    plan = Plan(state, software, levels, defaults, Design(state.cluster_id))
+    plan.nodes = new_nodes.read(wishes, state.cluster_id)
+    written, present = {node.node_id for node in plan.nodes}, {node.node_id for node in state.nodes}
+    if written and written.isdisjoint(present) and min(written) < max(present):
+        raise ValueError(
+            f"{wishes.directory} is from an earlier hand-over, whose nodes have left: choose another --dir"
+        )
+    staying = written | {node_id for node_id, one in software.items() if one.engine == wishes.engine}
+    marked = members.leaving_ids(defaults)
+    if not marked.isdisjoint(staying):  # the marks of a hand-over in the other direction, which this one undoes
+        marked = set()
+    plan.old, plan.is_resumed = marked | (software.keys() - staying), bool(marked or written)
+    in_use = members.voter_ids(state) | {node.node_id for node in state.nodes if BROKER in node.roles}
+    plan.unknown = in_use - plan.old - staying
+    if not plan.old or plan.unknown:
+        return plan
+    if not staying:
+        plan.design = new_nodes.design(client, state, plan.old, wishes)
+        plan.nodes = plan.design.nodes
+    for node in plan.nodes:
+        if BROKER in node.roles:
+            plan.racks[node.node_id] = node.settings.get("broker.rack")
+        if node.controller_listener is not None:
+            plan.controllers[node.node_id] = node.controller_listener
+    if others := staying - written:
+        client.run(_add_members(plan, others))
+        plan.design.note(f"the cluster has {nodes_text(others, software)} already, so no further nodes are made")
+    plan.sizes = client.run(replica_sizes(state))
+    if plan.racks:
+        plan.targets = client.run(next_targets(state, plan.racks, wishes.replication_factor))[0]
+    return plan
+
+
+def _add_members(plan: Plan, node_ids: Collection[int]) -> Operation[None]:
+    """Nodes of the new engine that this command has not made."""
+    voters = members.voter_ids(plan.state)
+    for node in (node for node in plan.state.nodes if node.node_id in node_ids):
+        if BROKER in node.roles:
+            plan.racks[node.node_id] = node.rack
+        if node.node_id in voters:
+            plan.controllers[node.node_id] = None
+        elif CONTROLLER in (settings := (yield from settings_of(node.node_id)))["process.roles"]:
+            name = settings[CONTROLLER_NAMES].partition(",")[0].upper()
+            host, port = (addresses_in(settings[LISTENERS]) | addresses_in(settings[ADVERTISED]))[name]
+            plan.controllers[node.node_id] = name, advertised_host(host), port
+
+
+def settings_of(broker_id: int) -> Operation[dict[str, str]]:
+    """Those in effect; "" for one that is hidden or has no value."""
+    described = yield from configs.describe_configs(configs.BROKER, [str(broker_id)])
+    return {row.name: row.value or "" for row in described[str(broker_id)]}
+
+
+def replica_sizes(state: ClusterState) -> Operation[dict[int, dict[TopicPartition, int]]]:
+    sizes = {}
+    for node_id in members.serving_brokers(state):
+        sizes[node_id] = yield from topics.log_sizes(node_id, is_strict=True)
+    return sizes
+
+
+def next_targets(
+    state: ClusterState, racks: Mapping[int, str | None], replication_factor: int | None
+) -> Operation[tuple[dict[TopicPartition, list[int]], set[TopicPartition]]]:
+    """The new replicas of each partition that has still to move, and which of these partitions are moving there."""
+    moving = yield from topics.reassignment_targets()
+    assigned = {(one.topic, one.index): one.replicas for one in state.partitions} | moving
+    placed = place(assigned, racks, replication_factor)
+    return moving | placed, moving.keys() - placed.keys()
+
+
+def bytes_to_copy(
+    targets: Mapping[TopicPartition, Collection[int]], sizes: Mapping[int, Mapping[TopicPartition, int]]
+) -> dict[int, int]:
+    """New broker -> what it lacks of its partitions."""
+    lacking: dict[int, int] = {}
+    for partition, node_ids in targets.items():
+        whole = max((each.get(partition, 0) for each in sizes.values()), default=0)
+        for node_id in node_ids:
+            lacking[node_id] = lacking.get(node_id, 0) + whole - sizes.get(node_id, {}).get(partition, 0)
+    return lacking

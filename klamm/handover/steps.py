@@ -1,0 +1,333 @@
+"""The steps of a hand-over. Each looks at the cluster, does what is next, and raises `Waiting` until nothing is left.
+
+No step relies on what an earlier one remembers, so the command can end anywhere and run again.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Collection, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from klamm.client import configs, membership, topics
+from klamm.client.blocking import BlockingClock, Refused, failure_text
+from klamm.client.cluster import BROKER, ClusterState, QuorumReplica, describe_cluster
+from klamm.handover import folder, members, new_nodes, obstacles, throttle
+from klamm.handover.members import counted, nodes_text, partitions_on, serving_brokers
+from klamm.handover.plan import Plan, bytes_to_copy, make_plan, next_targets, replica_sizes
+from klamm.handover.wishes import KAFKA, Wishes
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.metadata import features
+from klamm.system.amounts import duration_text, size_text
+
+if TYPE_CHECKING:
+    from klamm.client.blocking import Client
+
+R = TypeVar("R")
+
+CHECK, JOIN, REPLICAS, CONTROLLERS, LEAVE = "check", "join", "replicas", "controllers", "leave"
+STEPS: Final = (JOIN, REPLICAS, CONTROLLERS, LEAVE)
+MOVING_MAX: Final = 500
+"""Partitions that move at the same time."""
+_PAUSE_FIRST_S, _PAUSE_MAX_S = 0.05, 0.5
+_GONE_S: Final = 2.0
+"""A node that runs fetches the metadata log twice a second."""
+_RATE_WINDOW_S: Final = 30.0
+_PASSING: Final = frozenset({errors.BROKER_NOT_AVAILABLE, errors.UNKNOWN_SERVER_ERROR})
+"""Errors of a cluster in motion, besides the retriable ones."""
+_OVERTAKEN: Final = frozenset({errors.UNKNOWN_TOPIC_OR_PARTITION, errors.INVALID_REPLICATION_FACTOR})
+"""Refusals of a reassignment whose partition has changed since the broker described it."""
+
+
+class Waiting(Exception):
+    """A step is not complete. `left` measures its remaining work; `facts` are for programs."""
+
+    def __init__(self, reason: str, left: float = float("inf"), *, is_progress: bool = False, **facts: Any) -> None:
+        super().__init__(reason)
+        self.left, self.is_progress, self.facts = left, is_progress, facts
+
+
+class Stopped(Exception):
+    """The hand-over cannot go on by itself. It can run again when the `reasons` are gone."""
+
+    def __init__(self, *reasons: str) -> None:
+        super().__init__("; ".join(reasons))
+        self.reasons = reasons
+
+
+class HandOver:
+    """Call `check`, and then `run` with each of STEPS. Both raise Stopped, KafkaError, ValueError and OSError.
+
+    `connect(addresses)` makes a client. `on_waiting` is called with each delay. `rate`: the throttle in bytes a second,
+    or 0. `timeout_s`: how long a step may make no progress.
+    """
+
+    plan: Plan
+
+    def __init__(
+        self,
+        connect: Callable[[Sequence[str]], Client],
+        servers: Sequence[str],
+        wishes: Wishes,
+        clock: BlockingClock,
+        on_waiting: Callable[[Waiting], None],
+        *,
+        rate: int,
+        timeout_s: float,
+    ) -> None:
+        self._connect, self._wishes, self._clock, self._on_waiting = connect, wishes, clock, on_waiting
+        self._rate, self._timeout_s = rate, timeout_s
+        self._nodes = new_nodes.read(wishes, None)
+        self._servers = [*servers, *(node.address for node in self._nodes if node.address)]
+        self._client: Client | None = None
+        self._throttled: set[str] = set()
+        self._cordoned: set[int] = set()
+        self._removed: set[int] = set()
+        self._heard_s: dict[int, float] = {}
+        self._samples: deque[tuple[float, int]] = deque()
+        self.addresses: list[str] = []
+        """Those of the brokers that stay, once they have joined."""
+
+    def close(self) -> None:
+        if self._client is not None:
+            self._client.close()
+            self._client = None
+
+    @property
+    def client(self) -> Client:
+        if self._client is None:
+            self._client = self._connect(self._servers)
+        return self._client
+
+    def check(self, *, is_dry: bool) -> list[str]:
+        """Make the plan, and return the obstacles. A hand-over that has begun waits for nodes that are down."""
+
+        def attempt() -> list[str]:
+            try:
+                plan = self.plan = make_plan(self.client, self._wishes)
+                if plan.unknown and plan.is_resumed and not is_dry:
+                    raise Waiting(f"no response from {nodes_text(plan.unknown)}", nodes=sorted(plan.unknown))
+                checked = obstacles.before_start(self.client, plan, self._wishes, is_throttled=bool(self._rate))
+                return [*checked, *plan.design.obstacles]
+            except KafkaError:
+                if self._wishes.is_local and not is_dry:  # the quorum may need these nodes
+                    self._start_nodes([node for node in self._nodes if new_nodes.failure(node)])
+                raise
+
+        if not self._nodes or is_dry:
+            try:
+                return attempt()
+            except Waiting as waiting:
+                self._on_waiting(waiting)
+        return self._until(attempt)
+
+    def run(self, step: str) -> None:
+        {JOIN: self._join, REPLICAS: self._replicas, CONTROLLERS: self._controllers, LEAVE: self._leave}[step]()
+
+    # -- join
+
+    def _join(self) -> None:
+        if self._wishes.is_local:
+            self._start_nodes(self.plan.nodes)
+        state = self._repeat(self._await_members)
+        self.addresses = [node.address for node in state.nodes if node.node_id in self.plan.racks]
+        self.close()
+        self._servers = self.addresses  # an old broker may end, or fall behind with the metadata
+        if reasons := self._repeat(self._check_members):
+            raise Stopped(*reasons)
+
+    def _await_members(self, state: ClusterState) -> ClusterState:
+        serving, fetching = serving_brokers(state), _fetching(state)
+        missing = (self.plan.racks.keys() - serving) | (self.plan.controllers.keys() - fetching.keys())
+        if missing:
+            raise Waiting(f"waiting for {nodes_text(missing)} to join", len(missing), nodes=sorted(missing))
+        return state
+
+    def _check_members(self, state: ClusterState) -> list[str]:
+        self._await_members(state)
+        targets, _ = self.client.run(next_targets(state, self.plan.racks, self._wishes.replication_factor))
+        lacking = bytes_to_copy(targets, self.client.run(replica_sizes(state)))
+        return self.client.run(obstacles.after_joining(self.plan, state, lacking))
+
+    def _start_nodes(self, nodes: Sequence[new_nodes.NewNode]) -> None:
+        for node in nodes:
+            new_nodes.ensure_running(node, self._wishes, folder.cluster_of(self._wishes))
+
+    # -- replicas
+
+    def _replicas(self) -> None:
+        self._until(lambda: self._mark(self.plan.old))
+        if self._rate and self.plan.targets:
+            self._until(lambda: self.client.run(throttle.set_rate(self._rate)))
+        else:
+            self._repeat(self._remove_throttle)
+        self._repeat(lambda state: self._move(state, is_throttled=bool(self._rate and self.plan.targets)))
+        self._repeat(self._remove_throttle)
+
+    def _mark(self, leaving: Collection[int]) -> None:
+        """From now on the cluster itself says which nodes are the old ones, also while they are down."""
+        others = (self.plan.old | members.leaving_ids(self.plan.defaults)).difference(leaving)
+        changes = {**dict.fromkeys(others), **dict.fromkeys(leaving, "true")}
+        settings = [(features.leaving_setting(node_id), value) for node_id, value in changes.items()]
+        self.client.run(configs.alter_configs(configs.BROKER, "", settings))
+
+    def _remove_throttle(self, state: ClusterState) -> None:
+        if self._throttled or throttle.MARK in self.client.run(members.default_settings()):
+            self.client.run(throttle.remove({one.topic for one in state.partitions}, self._throttled))
+            self._throttled.clear()
+
+    def _move(self, state: ClusterState, *, is_throttled: bool = False) -> None:
+        """Raises Waiting while an old node has a replica."""
+        if not (left := partitions_on(state, self.plan.old)):
+            return
+        factor = self._wishes.replication_factor
+        targets, moving = self.client.run(next_targets(state, self.plan.racks, factor))
+        begun = [key for key in targets if key not in moving][: max(MOVING_MAX - len(moving), 0)]
+        if is_throttled and (names := {topic for topic, _ in (*moving, *begun)} - self._throttled):
+            self.client.run(throttle.apply_to(sorted(names)))
+            self._throttled |= names
+        if begun:
+            request = topics.reassign({key: targets[key] for key in begun}, keeps_count=factor is None)
+            for (topic, index), error in self.client.run(request).items():
+                if error.code not in _OVERTAKEN:
+                    raise KafkaError(error.code, f"{topic}-{index} cannot move: {error.message}")
+        needed = self.plan.racks.keys() | {node_id for one in left if one.is_offline for node_id in one.replicas}
+        if down := needed - set(serving_brokers(state)):
+            text = f"waiting for {nodes_text(down)}: {counted(len(left), 'partition')} cannot move otherwise"
+            raise Waiting(text, nodes=sorted(down))
+        raise self._progress(len(left), sum(bytes_to_copy(targets, self.client.run(replica_sizes(state))).values()))
+
+    def _progress(self, partitions: int, size: int) -> Waiting:
+        now_s, samples = self._clock.monotonic(), self._samples
+        samples.append((now_s, size))
+        while samples[0][0] < now_s - _RATE_WINDOW_S:
+            samples.popleft()
+        span_s, copied = now_s - samples[0][0], samples[0][1] - size
+        text, seconds = f"{counted(partitions, 'partition')} and {size_text(size)} left", None
+        if span_s >= 1 and copied > 0:
+            seconds = round(size * span_s / copied)
+            text += f", {size_text(int(copied / span_s))}/s, about {duration_text(seconds)}"
+        elif span_s >= _RATE_WINDOW_S / 2 and size and self._throttled:
+            text += "; the copies do not catch up: --throttle must be above what producers write"
+        return Waiting(text, size + partitions, is_progress=True, partitions=partitions, bytes=size, seconds=seconds)
+
+    # -- controllers
+
+    def _controllers(self) -> None:
+        self._repeat(self._change_voter)
+
+    def _change_voter(self, state: ClusterState) -> None:
+        """The quorum changes by one voter at a time: first all new ones join, and its leader is the last to go."""
+        voters, fetching = {row.node_id: row for row in state.quorum.voters}, _fetching(state)
+        joining, leaving = sorted(self.plan.controllers.keys() - voters.keys()), self.plan.old & voters.keys()
+        if not (left := len(joining) + len(leaving)):
+            return
+        if again := leaving & self._removed:
+            raise Stopped(
+                f"{nodes_text(again)} has become a voter again: switch off controller.quorum.auto.join.enable"
+            )
+        node_id = (
+            joining[0] if joining else min(leaving, key=lambda one: (one == state.quorum.leader_id, one in fetching))
+        )
+        after = voters.keys() ^ {node_id}
+        down = self.plan.controllers.keys() - fetching.keys()
+        if down or 2 * len(after & fetching.keys()) <= len(after):
+            down |= after - fetching.keys()
+            raise Waiting(f"waiting for {nodes_text(down)}: the quorum needs it", left, nodes=sorted(down))
+        if not joining:
+            self.client.run(membership.remove_voter(state.cluster_id, node_id, voters[node_id].directory_id))
+            self._removed.add(node_id)
+        elif (listener := self.plan.controllers[node_id]) is not None:
+            self.client.run(membership.add_voter(state.cluster_id, node_id, fetching[node_id].directory_id, listener))
+        raise Waiting(f"node {node_id} {'votes' if joining else 'no longer votes'}", left, is_progress=True)
+
+    # -- leave
+
+    def _leave(self) -> None:
+        self._repeat(self._let_go)
+        if features.is_unregistering_controllers_supported(self.plan.levels[features.METADATA_VERSION]):
+            for node_id in sorted(self.plan.old):
+                self._until(partial(self._unregister_controller, node_id))
+        if self.plan.nodes:
+            new_nodes.forget_old_controllers(self.plan.nodes, self._wishes)
+        self._until(lambda: self._mark(()))
+
+    def _unregister_controller(self, node_id: int) -> None:
+        self.client.run(membership.unregister_controller(node_id))
+
+    def _let_go(self, state: ClusterState) -> None:
+        """Raises Waiting until the old nodes are empty, have ended, and are unregistered."""
+        old = self.plan.old
+        serving = old.intersection(serving_brokers(state))
+        if features.is_cordoned_log_dirs_supported(self.plan.levels[features.METADATA_VERSION]):
+            for node_id in serving - self._cordoned:  # so that no further topic is placed on it
+                self.client.run(configs.alter_configs(configs.BROKER, str(node_id), [(obstacles.CORDONED, "*")]))
+                self._cordoned.add(node_id)
+        self._move(state)
+        self._change_voter(state)
+        for node_id in serving:
+            if stored := self.client.run(topics.log_sizes(node_id, is_strict=True)):
+                raise Waiting(f"node {node_id} still stores {counted(len(stored), 'partition')}", nodes=[node_id])
+        running = self._running(state)
+        registered = {node.node_id for node in state.nodes if node.node_id in old and BROKER in node.roles}
+        # A klamm ends when it is unregistered. A Kafka would not get through its controlled shutdown afterwards.
+        ends_itself = self._wishes.engine == KAFKA
+        for node_id in (registered - running - serving) | (serving if ends_itself else set()):
+            self.client.run(membership.unregister_broker(node_id))
+        left = running | registered
+        if not ends_itself and (alive := running | serving):
+            text = f"stop {nodes_text(old)} now: the new nodes have everything"
+            raise Waiting(text, len(left), nodes=sorted(alive))
+        if left:
+            raise Waiting(f"waiting for {nodes_text(left)} to end", len(left), is_progress=True)
+
+    def _running(self, state: ClusterState) -> set[int]:
+        """The old nodes that may still run. A new leader of the quorum does not list them at once."""
+        now_s, fetching = self._clock.monotonic(), _fetching(state)
+        for node_id in self.plan.old:
+            heard_s = self._heard_s.setdefault(node_id, now_s)
+            if node_id in fetching:
+                self._heard_s[node_id] = max(heard_s, now_s - (fetching[node_id].fetched_ms_ago or 0) / 1000)
+        return {node_id for node_id, heard_s in self._heard_s.items() if now_s - heard_s < _GONE_S}
+
+    # -- repetition
+
+    def _repeat(self, attempt: Callable[[ClusterState], R]) -> R:
+        def with_state() -> R:
+            for node in self.plan.nodes if self._wishes.is_local else ():
+                if cause := new_nodes.failure(node):
+                    raise Stopped(f"node {node.node_id} has ended: {cause}")
+            self.client.metadata()  # a node can come back at another address
+            return attempt(self.client.run(describe_cluster()))
+
+        return self._until(with_state)
+
+    def _until(self, attempt: Callable[[], R]) -> R:
+        """Repeat it while it raises Waiting or an error that passes, and the step makes progress."""
+        least, deadline_s, pause_s = float("inf"), self._clock.monotonic() + self._timeout_s, _PAUSE_FIRST_S
+        while True:
+            try:
+                return attempt()
+            except Waiting as raised:
+                waiting = raised
+            except KafkaError as error:
+                if isinstance(error, Refused) or not (error.code in _PASSING or errors.info(error.code).retriable):
+                    raise
+                waiting = Waiting(f"trying again: {failure_text(error)}")
+                self.close()
+                self._servers = [*self._servers[1:], self._servers[0]]
+            self._on_waiting(waiting)
+            if waiting.left < least:
+                least, deadline_s = waiting.left, self._clock.monotonic() + self._timeout_s
+            elif self._clock.monotonic() > deadline_s:
+                raise Stopped(f"no progress in {duration_text(self._timeout_s)} (--timeout): {waiting}")
+            self._clock.sleep(pause_s)
+            pause_s = min(pause_s * 2, _PAUSE_MAX_S)
+
+
+def _fetching(state: ClusterState) -> dict[int, QuorumReplica]:
+    """The nodes that follow the metadata log now. After the loss of a disk a node is listed twice."""
+    rows = (*state.quorum.voters, *state.quorum.observers)
+    return {row.node_id: row for row in rows if row.fetched_ms_ago is not None and row.fetched_ms_ago < _GONE_S * 1000}

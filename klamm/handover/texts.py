@@ -1,0 +1,94 @@
+"""What a hand-over says before it begins, about the start of the new nodes, and at its end."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Final
+
+from klamm.client.cluster import BROKER
+from klamm.handover import members, new_nodes
+from klamm.handover.members import ENGINE_NAMES, counted, nodes_text
+from klamm.handover.node_settings import INTERNAL_TOPICS
+from klamm.handover.plan import Plan, bytes_to_copy
+from klamm.handover.wishes import KAFKA, Wishes
+from klamm.metadata import features
+from klamm.system.amounts import duration_text, size_text
+
+_SCHEMAS: Final = "_schemas"
+
+
+def overview(plan: Plan, wishes: Wishes, rate: int) -> Iterator[str]:
+    level, engine = plan.levels.get(features.METADATA_VERSION, 0), ENGINE_NAMES[wishes.engine]
+    yield f"Cluster {plan.state.cluster_id} goes to {engine}{f' {wishes.release}' if wishes.release else ''}."
+    if not plan.staying:
+        return
+    needs = f" (Kafka {members.release_of(level)} or newer)" if wishes.engine == KAFKA else ""
+    others = [f"{name} {used}" for name, used in sorted(plan.levels.items()) if name != features.METADATA_VERSION]
+    counts = Counter(partition.topic for partition in plan.state.partitions)
+    internal = [f"{name} ({counts[name]})" for name in (*INTERNAL_TOPICS, _SCHEMAS) if name in counts]
+    yield ""
+    yield f"  feature levels   metadata.version {features.level_name(level)}{needs}, {', '.join(others)}"
+    yield f"  internal topics  {', '.join(internal) or 'none yet'}"
+    yield f"  leaving          {nodes_text(plan.old, plan.software)}"
+    lacking = bytes_to_copy(plan.targets, plan.sizes)
+    places = {one.node_id: one.address for one in plan.state.nodes} | {one.node_id: one.address for one in plan.nodes}
+    for node_id in sorted(plan.staying):
+        roles = [BROKER] * (node_id in plan.racks) + ["controller"] * (node_id in plan.controllers)
+        more = f" at {places[node_id]}, gets {size_text(lacking.get(node_id, 0))}" if node_id in plan.racks else ""
+        yield f"  new node {node_id:<8}{' and '.join(roles)}{more}"
+    senders = max(min(len(plan.old & plan.sizes.keys()), len(plan.racks)), 1)
+    size = sum(lacking.values())
+    pace = f", {duration_text(size / rate / senders)} or more at {size_text(rate)}/s for each broker" if rate else ""
+    voting, joining = members.voter_ids(plan.state), f"the command {'starts' if wishes.is_local else 'waits for'} them"
+    yield ""
+    yield f"  1. join          {f'the nodes get their files in {wishes.directory}; ' * bool(plan.nodes)}{joining}"
+    yield f"  2. replicas      {counted(len(plan.targets), 'partition')} with {size_text(size)} move{pace}"
+    yield "                   The old nodes delete what has moved: from here on, the way back is another hand-over."
+    added, removed = len(plan.controllers.keys() - voting), len(plan.old & voting)
+    yield f"  3. controllers   the quorum gains {counted(added, 'voter')}, and loses {removed}"
+    yield f"  4. leave         {'klamm ends by itself' if wishes.engine == KAFKA else 'you stop the old nodes'}"
+
+
+def starting(plan: Plan, wishes: Wishes) -> list[str]:
+    """How the nodes that are not in the cluster yet get started."""
+    present = {node.node_id for node in plan.state.nodes if not node.is_fenced and not node.is_silent}
+    lines = []
+    for node in (node for node in plan.nodes if node.node_id not in present):
+        if wishes.is_local:
+            lines.append(
+                f"  starting node {node.node_id}; its settings, log and process id are in {node.config.parent}"
+            )
+        else:
+            commands = new_nodes.commands(node, wishes, plan.state.cluster_id)
+            lines += [f"  start node {node.node_id}, on its machine:", *(f"    {command}" for command in commands)]
+    return lines
+
+
+def addresses(plan: Plan) -> str:
+    return ",".join(node.address for node in plan.state.nodes if BROKER in node.roles)
+
+
+def ending(plan: Plan, wishes: Wishes, servers: str) -> list[str]:
+    """`servers`: the addresses of the new brokers."""
+    engine = ENGINE_NAMES[wishes.engine]
+    lines = [f"{engine} has the whole cluster. Clients need bootstrap.servers={servers}"]
+    if wishes.is_local and plan.nodes:
+        lines.append("Its nodes keep running. Do not delete their folder, which has the data: " + str(wishes.directory))
+    if any(partition.topic == _SCHEMAS for partition in plan.state.partitions):
+        lines.append(_registry(wishes, servers))
+    if plan.old and not features.is_unregistering_controllers_supported(plan.levels[features.METADATA_VERSION]):
+        lines.append(
+            "The old controllers stay registered, which does no harm. At metadata.version 4.4-IV2, `kafka-cluster "
+            "unregister-controller` removes them; do so before you go beyond it."
+        )
+    return lines
+
+
+def _registry(wishes: Wishes, servers: str) -> str:
+    if wishes.engine != KAFKA:
+        return f"The schemas are in {_SCHEMAS}. A klamm that is started with --registry serves them."
+    return (
+        f"Kafka has no Schema Registry. The schemas are in {_SCHEMAS}, in the format of Confluent's registry: start "
+        f"that with kafkastore.bootstrap.servers={servers}"
+    )
