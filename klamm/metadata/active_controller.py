@@ -76,7 +76,7 @@ class QuorumLevel:
 class Activation(NamedTuple):
     """What the first records of an epoch depend on: see `activate`.
 
-    `registration` is that of this controller. `is_first`: this process has not led the quorum before.
+    `registration` is that of this controller. `is_first`: this process is starting, as the only voter.
     """
 
     bootstrap: Sequence[Message]

@@ -90,6 +90,7 @@ class MetadataNode:
         """Whether this node has once read everything up to its leader's high watermark."""
         self._moved: asyncio.Future[None] | None = None
         self._activated: Reply[None] | None = None
+        self._has_started_alone = False
         self._replayed: ReplayedLog | None = None
         self._history = QuorumHistory()
         self._replication: MetadataReplication | None = None
@@ -147,6 +148,7 @@ class MetadataNode:
         self._log_dirs.remove_obsolete()
         raft = create_raft(self.storage, self._settings, log, self._history, replayed.snapshots, self._entropy)
         self.log = MetadataLog(log, raft, self._clock, self._fail)
+        self._has_started_alone = self.is_alone
         if not self.is_alone:
             self._replicate()
         self.snapshots = Snapshots(self.log, self._settings.snapshots, self._clock, replayed.unsnapshotted_bytes)
@@ -309,7 +311,7 @@ class MetadataNode:
             self._loader.is_transaction_open,
             settings.static_configs.get(MIN_INSYNC_REPLICAS, "1"),
             self.own_registration(),
-            is_first=self._activated is None or not self._activated.is_resolved,
+            is_first=self._has_started_alone and self._activated is not None and not self._activated.is_resolved,
         )
         try:
             started = self.active.begin(activation, settings.max_idle_interval_ms)
