@@ -99,6 +99,8 @@ class Client:
         self._coordinators: dict[str, int] = {}
         self.server = ""
         """The address of the broker that gets the requests for any broker."""
+        self.uses_advertised = False
+        """Whether an only broker is not taken for the bootstrap server, which may be another one that is fenced."""
         self._any_connection()
 
     def __enter__(self) -> Self:
@@ -269,7 +271,7 @@ class Client:
             self.metadata()
             if destination not in self._brokers:
                 raise KafkaError(errors.BROKER_NOT_AVAILABLE, f"the cluster has no broker {destination}")
-        if destination < 0 or len(self._brokers) == 1:
+        if destination < 0 or (len(self._brokers) == 1 and not self.uses_advertised):
             return self._any_connection()
         address = self._brokers[destination]
         try:

@@ -9,6 +9,7 @@ from klamm.client import configs
 from klamm.client.cluster import BROKER, ClusterState, PartitionState
 from klamm.client.operation import ANY_BROKER, Operation, Send, check
 from klamm.handover.wishes import KAFKA, KLAMM
+from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.release import KAFKA_VERSION
 from klamm.metadata import features
@@ -70,11 +71,6 @@ def default_settings() -> Operation[dict[str, str | None]]:
     return {row.name: row.value for row in (yield from configs.describe_configs(configs.BROKER, [""]))[""]}
 
 
-def leaving_ids(defaults: Iterable[str]) -> set[int]:
-    ids = (name.removeprefix(features.LEAVING_PREFIX) for name in defaults if name.startswith(features.LEAVING_PREFIX))
-    return {int(text) for text in ids if text.isascii() and text.isdigit()}
-
-
 def partitions_on(state: ClusterState, node_ids: Collection[int]) -> list[PartitionState]:
     """Those with a replica on one of the nodes."""
     return [one for one in state.partitions if any(node_id in node_ids for node_id in one.replicas)]
@@ -82,6 +78,23 @@ def partitions_on(state: ClusterState, node_ids: Collection[int]) -> list[Partit
 
 def voter_ids(state: ClusterState) -> set[int]:
     return {voter.node_id for voter in state.quorum.voters}
+
+
+class Remainder(NamedTuple):
+    """What the nodes that are marked as leaving still have."""
+
+    nodes: list[int]
+    partitions: int
+    voters: list[int]
+
+
+def remainder(state: ClusterState) -> Operation[Remainder | None]:
+    """None without a hand-over, and for a user who may not read the brokers' settings."""
+    try:
+        old = features.leaving_ids((yield from default_settings()))
+    except KafkaError:
+        return None
+    return Remainder(sorted(old), len(partitions_on(state, old)), sorted(old & voter_ids(state))) if old else None
 
 
 def nodes_text(node_ids: Iterable[int], software: Mapping[int, Software] | None = None) -> str:

@@ -65,7 +65,7 @@ def _feature_levels(plan: Plan, wishes: Wishes) -> Iterator[str]:
     if not plan.levels.get(features.KRAFT_VERSION) and not plan.old.isdisjoint(members.voter_ids(plan.state)):
         yield (
             "the voters are static (controller.quorum.voters), so no controller can join: run `kafka-features upgrade "
-            "--feature kraft.version=1` first"
+            "--feature kraft.version=1` first, or give `klamm start` that --feature"
         )
     if wishes.engine == KLAMM:
         if reason := features.unsupported_level(plan.levels) or features.reason_not_writable(level):
@@ -161,7 +161,7 @@ def _space(node_ids: list[int], lacking: Mapping[int, int], usable: int, place: 
 def _others_work(plan: Plan, settings: Mapping[int, Mapping[str, str]], is_throttled: bool) -> Operation[list[str]]:
     """Reassignments and throttles that somebody else has begun."""
     obstacles = []
-    is_undoing = bool(members.leaving_ids(plan.defaults))
+    is_undoing = bool(features.leaving_ids(plan.defaults))
     if not is_undoing and (moving := (yield from topics.reassignment_targets())):
         names = [f"{topic}-{index}" for topic, index in moving]
         obstacles.append(f"a reassignment of {_some(names)} is in progress: wait for its end, or cancel it")

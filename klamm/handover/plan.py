@@ -15,6 +15,7 @@ from klamm.handover.members import Software, nodes_text
 from klamm.handover.placement import place
 from klamm.handover.wishes import Design, NewNode, Wishes
 from klamm.kproto.request import TopicPartition
+from klamm.metadata import features
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listeners import ADVERTISED, CONTROLLER_NAMES, LISTENERS
 
@@ -66,7 +67,7 @@ def make_plan(client: Client, wishes: Wishes) -> Plan:
             f"{wishes.directory} is from an earlier hand-over, whose nodes have left: choose another --dir"
         )
     staying = written | {node_id for node_id, one in software.items() if one.engine == wishes.engine}
-    marked = members.leaving_ids(defaults)
+    marked = features.leaving_ids(defaults)
     if not marked.isdisjoint(staying):  # the marks of a hand-over in the other direction, which this one undoes
         marked = set()
     plan.old, plan.is_resumed = marked | (software.keys() - staying), bool(marked or written)

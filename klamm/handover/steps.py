@@ -99,6 +99,7 @@ class HandOver:
     def client(self) -> Client:
         if self._client is None:
             self._client = self._connect(self._servers)
+            self._client.uses_advertised = bool(self._nodes or self.addresses)
         return self._client
 
     def check(self, *, is_dry: bool) -> list[str]:
@@ -168,7 +169,7 @@ class HandOver:
 
     def _mark(self, leaving: Collection[int]) -> None:
         """From now on the cluster itself says which nodes are the old ones, also while they are down."""
-        others = (self.plan.old | members.leaving_ids(self.plan.defaults)).difference(leaving)
+        others = (self.plan.old | features.leaving_ids(self.plan.defaults)).difference(leaving)
         changes = {**dict.fromkeys(others), **dict.fromkeys(leaving, "true")}
         settings = [(features.leaving_setting(node_id), value) for node_id, value in changes.items()]
         self.client.run(configs.alter_configs(configs.BROKER, "", settings))

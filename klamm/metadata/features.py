@@ -6,7 +6,7 @@ from level 17 (3.7-IV2) on.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from klamm.tuples import NamedTuple
@@ -174,7 +174,7 @@ BOOTSTRAP: Final[Mapping[str, int]] = default_levels(METADATA_VERSION_LATEST)
 KLAMM_FEATURE: Final = "klamm"
 """Tells klamm from Kafka. A node lists it in ApiVersions, but only for a client whose software is `ASKING_SOFTWARE`."""
 ASKING_SOFTWARE: Final = "klamm-cluster"
-LEAVING_PREFIX: Final = "klamm.leaving."
+_LEAVING: Final = "klamm.leaving."
 
 
 def leaving_setting(node_id: int) -> str:
@@ -182,7 +182,13 @@ def leaving_setting(node_id: int) -> str:
 
     The id is in the name, because Kafka shows the names of settings that it does not know, but not their values.
     """
-    return f"{LEAVING_PREFIX}{node_id}"
+    return f"{_LEAVING}{node_id}"
+
+
+def leaving_ids(defaults: Iterable[str]) -> set[int]:
+    """The marked nodes, from the names of the defaults of all brokers."""
+    ids = (name.removeprefix(_LEAVING) for name in defaults if name.startswith(_LEAVING))
+    return {int(text) for text in ids if text.isascii() and text.isdigit()}
 
 
 def is_delegation_token_supported(metadata_version: int) -> bool:

@@ -1,4 +1,4 @@
-"""The end of a node that a hand-over replaces.
+"""A node's own part in a hand-over, while settings of the cluster mark some nodes as leaving.
 
 The command unregisters a running broker, so that no partition can be placed on it afterwards. The broker ends if it has
 no replica at that point of the metadata log, and registers again otherwise. Unlike a check by the command, this cannot
@@ -11,9 +11,13 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING, Final
 
+from klamm.client.channel import Channel, Channels
 from klamm.kproto.errors import KafkaError
-from klamm.metadata.features import leaving_setting
+from klamm.metadata.features import leaving_ids
 from klamm.metadata.image.image import BROKER_RESOURCE
+from klamm.metadata.raft import wire
+from klamm.metadata.raft.leader import Leader
+from klamm.metadata.raft.messages import BeginQuorumEpochRequest
 
 if TYPE_CHECKING:
     from klamm.server.broker import Broker
@@ -22,29 +26,68 @@ log = logging.getLogger(__name__)
 
 _CHECK_MS: Final = 100.0
 """Changes of the voters are not in the metadata image, so nothing announces them."""
+_ANNOUNCE_MS: Final = 1000.0
 
 
-async def await_removal(broker: Broker) -> bool:
-    """Wait until the cluster no longer needs this node. Returns False if the hand-over was called off first."""
-    metadata, node_id = broker.metadata, broker.node_id
-    while True:
-        image, lifecycle = metadata.image, broker.lifecycle
-        if lifecycle is None or (node_id not in image.cluster.brokers and image.offset >= lifecycle.broker_epoch):
-            partitions = (one for topic in image.topics.by_id.values() for one in topic.partitions.values())
-            if not metadata.log.raft.can_be_candidate and not any(node_id in one.replicas for one in partitions):
+async def await_removal(broker: Broker, to_controllers: Channels) -> bool:
+    """Wait until the cluster no longer needs this node. Returns False if the hand-over has ended without that."""
+    was_marked, announced_ms = False, -_ANNOUNCE_MS
+    channels: dict[tuple[str, int], Channel] = {}
+    try:
+        while True:
+            marked = leaving_ids(broker.metadata.image.config(BROKER_RESOURCE, ""))
+            # The removal of the mark can come with that of the node.
+            if (was_marked or broker.node_id in marked) and await _is_removed(broker):
                 return True
-            if lifecycle is not None:
-                log.warning("this broker was unregistered, but the cluster still needs it: registering again")
-                try:
-                    await lifecycle.register_again()
-                except KafkaError as error:
-                    log.warning("registration failed, retrying: %s", error)
-        if leaving_setting(node_id) not in image.config(BROKER_RESOURCE, ""):
-            return False
-        await _pause(broker)
+            if not marked:
+                return False
+            was_marked = broker.node_id in marked
+            if broker.clock.monotonic_ms() >= announced_ms + _ANNOUNCE_MS:
+                announced_ms = broker.clock.monotonic_ms()
+                _announce_leader(broker, marked, to_controllers, channels)
+            over = asyncio.Event()
+            broker.clock.call_later(_CHECK_MS, over.set)
+            await over.wait()
+    finally:
+        for channel in channels.values():
+            channel.close()
 
 
-async def _pause(broker: Broker) -> None:
-    over = asyncio.Event()
-    broker.clock.call_later(_CHECK_MS, over.set)
-    await over.wait()
+async def _is_removed(broker: Broker) -> bool:
+    image, lifecycle, node_id = broker.metadata.image, broker.lifecycle, broker.node_id
+    if lifecycle is not None and (node_id in image.cluster.brokers or image.offset < lifecycle.broker_epoch):
+        return False
+    partitions = (one for topic in image.topics.by_id.values() for one in topic.partitions.values())
+    if not broker.metadata.log.raft.can_be_candidate and not any(node_id in one.replicas for one in partitions):
+        return True
+    if lifecycle is not None:
+        log.warning("this broker was unregistered, but the cluster still needs it: registering again")
+        try:
+            await lifecycle.register_again()
+        except KafkaError as error:
+            log.warning("registration failed, retrying: %s", error)
+    return False
+
+
+def _announce_leader(
+    broker: Broker, marked: set[int], to_controllers: Channels, channels: dict[tuple[str, int], Channel]
+) -> None:
+    """If this node leads the quorum, tell the old controllers that no longer vote.
+
+    A Kafka looks for the leader only at controller.quorum.bootstrap.servers, where the old nodes name each other. Cut
+    off from the metadata, it would serve its clients the past, and take five minutes to stop.
+    """
+    raft = broker.metadata.log.raft
+    if not isinstance(leader := raft.state, Leader):
+        return
+    announcement = BeginQuorumEpochRequest(None, broker.node_id, leader.epoch, leader.endpoints)
+    for node_id in marked.difference(raft.voters.ids):
+        registration = broker.metadata.image.cluster.controllers.get(node_id)
+        if registration is not None and (endpoint := registration.listeners.get(raft.settings.listener_name)):
+            address = endpoint.host, endpoint.port
+            if address not in channels:
+                client_id = f"raft-client-{broker.node_id}"
+                channels[address] = Channel(
+                    to_controllers, *address, client_id=client_id, request_timeout_ms=_ANNOUNCE_MS
+                )
+            channels[address].send(wire.request_message(announcement, broker.cluster_id))

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from klamm.kproto.errors import KafkaError
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk.disk import RealDisk
-from klamm.metadata.features import leaving_setting
+from klamm.metadata.features import leaving_ids
 from klamm.metadata.image.image import BROKER_RESOURCE, EMPTY, MetadataDelta, MetadataImage
 from klamm.metadata.node_metadata import MetadataNode
 from klamm.metadata.storage_format import HANDED_OVER, FormatOptions, StorageError, metadata_directory, open_storage
@@ -199,7 +199,7 @@ class Node:
         )
         storage = open_storage(log_dirs, options)
         self._is_open = True
-        channels = channels_to_controllers(config, self._network, self.runtime)
+        channels = self._to_controllers = channels_to_controllers(config, self._network, self.runtime)
         self.metadata = MetadataNode(
             storage,
             metadata_settings(config),
@@ -332,14 +332,14 @@ class Node:
             self._check_leaving(image)
 
     def _check_leaving(self, image: MetadataImage) -> None:
-        if self._leaving is None and leaving_setting(self.node_id) in image.config(BROKER_RESOURCE, ""):
+        if self._leaving is None and leaving_ids(image.config(BROKER_RESOURCE, "")):
             self._leaving = asyncio.ensure_future(self._await_hand_over())
 
     async def _await_hand_over(self) -> None:
         with importing():
             from klamm.server.leaving import await_removal
 
-        if not await await_removal(self.broker):
+        if not await await_removal(self.broker, self._to_controllers):
             self._leaving = None
             return
         self._has_left = True
