@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import argparse
 import json
+from collections.abc import Collection, Mapping
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
 from klamm.cli.connecting import access_of, add_server_argument, open_client, parse_bootstrap, report, seconds
@@ -14,8 +16,11 @@ if TYPE_CHECKING:
     from rich.table import Table
 
     from klamm.client.cluster import ClusterState, NodeState, PartitionState, QuorumReplica
+    from klamm.handover.members import Remainder, Software
 
 ROWS_MAX: Final = 30
+_PROBE_TIMEOUT_S: Final = 2.0
+"""For the question what a node runs. A firewall may keep it from the controllers."""
 _EPILOG = """\
 exit status: 0 all nodes are available and all replicas in sync, 1 the cluster has problems, 2 no broker responds
 
@@ -37,35 +42,49 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from klamm.client.cluster import describe_cluster
+    from klamm.handover import members
 
     try:
         with open_client(
             parse_bootstrap(args.bootstrap_server), access_of(args), args.timeout, "klamm-cluster"
         ) as client:
             state = client.run(describe_cluster())
+            software = members.software_of(client, state, min(args.timeout, _PROBE_TIMEOUT_S))
+            left = client.run(members.remainder(state))
     except (KafkaError, ProtocolError, OSError, ValueError) as error:
         return report(error, 2)
     if args.json:
-        print(json.dumps(state.as_json(), indent=1))
+        facts = state.as_json()
+        for row in facts["nodes"]:
+            row["software"] = software[row["node_id"]].name if row["node_id"] in software else None
+        print(json.dumps({**facts, "hand_over": left and left._asdict()}, indent=1))
     else:
         from rich.console import Console
 
         console = Console(highlight=False)
         if not console.is_terminal:
             console = Console(highlight=False, width=160)  # a pipe has no width: avoid truncated columns
-        show(console, state, show_all=args.all)
+        show(console, state, software, left, show_all=args.all)
     return 0 if state.is_healthy else 1
 
 
-def show(console: Console, state: ClusterState, *, show_all: bool = False) -> None:
-    """Print the tables."""
+def show(
+    console: Console,
+    state: ClusterState,
+    software: Mapping[int, Software] = MappingProxyType({}),
+    left: Remainder | None = None,
+    *,
+    show_all: bool = False,
+) -> None:
+    """Print the tables. They say what the nodes run if that differs."""
     quorum = state.quorum
     leader = f"node {quorum.leader_id}" if quorum.leader_id >= 0 else "[red]none[/]"
     console.print(
         f"cluster [bold]{state.cluster_id}[/], active controller [bold]{leader}[/], epoch {quorum.leader_epoch}"
     )
     console.print()
-    console.print(_nodes(state))
+    is_mixed = left is not None or len(set(software.values())) > 1
+    console.print(_nodes(state, software if is_mixed else None))
     console.print(_quorum(state))
     topics = _topics(state, None if show_all else ROWS_MAX)
     if topics.row_count:
@@ -75,7 +94,23 @@ def show(console: Console, state: ClusterState, *, show_all: bool = False) -> No
         console.print(_unhealthy(rows[:ROWS_MAX]))
         if len(rows) > ROWS_MAX:
             console.print(f"... and {len(rows) - ROWS_MAX} more partitions (--json shows all)")
+    if is_mixed:
+        console.print(_left_to_move(state, software, left))
     console.print(_summary(state))
+
+
+def _left_to_move(state: ClusterState, software: Mapping[int, Software], left: Remainder | None) -> str:
+    """Without a hand-over that has begun, for each engine."""
+    from klamm.handover.members import counted, nodes_text, partitions_on, voter_ids
+
+    def has(ids: Collection[int]) -> str:
+        partitions, voters = len(partitions_on(state, ids)), len(voter_ids(state).intersection(ids))
+        return f"{counted(partitions, 'partition')} and {counted(voters, 'voter')} on {nodes_text(ids, software)}"
+
+    if left is not None:
+        return f"hand-over: {has(left.nodes)} are left to move; `klamm cluster hand-over` continues it"
+    kinds = sorted(set(software.values()))
+    return "; ".join(has([node_id for node_id in software if software[node_id] == kind]) for kind in kinds)
 
 
 def _table(title: str, *columns: str) -> Table:
@@ -89,14 +124,18 @@ def _table(title: str, *columns: str) -> Table:
     return table
 
 
-def _nodes(state: ClusterState) -> Table:
+def _nodes(state: ClusterState, software: Mapping[int, Software] | None) -> Table:
     racks = any(node.rack for node in state.nodes)
     columns = ["#node", "address", "roles", *(["rack"] if racks else []), "state"]
+    if software is not None:
+        columns.insert(1, "runs")
     table = _table("nodes", *columns, "#leaders", "#replicas", "#out of sync")
     for node in state.nodes:
         is_active = node.node_id == state.quorum.leader_id
         roles = ", ".join(node.roles) + (" [green](active)[/]" if is_active else "")
         cells = [str(node.node_id), node.address or "?", roles, *([node.rack or ""] if racks else []), _state(node)]
+        if software is not None:
+            cells.insert(1, software[node.node_id].name if node.node_id in software else "?")
         if "broker" in node.roles:
             cells += [str(node.leaders), str(node.replicas), _bad(node.out_of_sync)]
         table.add_row(*cells)
