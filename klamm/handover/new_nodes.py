@@ -213,7 +213,7 @@ def _ports(host: str, wishes: Wishes, result: Design) -> Iterator[int]:
 def _describe_replicas(placed: Mapping[int, Settings], wishes: Wishes, result: Design) -> None:
     """Lower the numbers of replicas that the new brokers cannot have, and name those that use too few of them."""
     brokers = sum(BROKER in settings["process.roles"] for settings in placed.values())
-    single = []
+    lowered, single = set(), set()
     for name, default in _REPLICA_COUNTS.items():
         for settings in placed.values() if name not in wishes.overrides else ():
             count = int(settings.get(name, default))
@@ -221,13 +221,15 @@ def _describe_replicas(placed: Mapping[int, Settings], wishes: Wishes, result: D
                 settings[name] = str(factor if name.endswith("factor") else min(max(count, default), factor))
             elif count > brokers:
                 settings[name] = str(brokers)
-                result.note(f"{name} becomes {brokers} instead of {count}: there are no more new brokers")
-            elif count == 1 < brokers and name.endswith("factor") and name not in single:
-                single.append(name)
+                lowered.add(name)
+            elif count == 1 < brokers and name.endswith("factor"):
+                single.add(name)
+    if lowered:
+        result.note(f"lowered to {brokers}, the number of new brokers: {', '.join(sorted(lowered))}")
     if single:
         result.note(
-            f"new topics still get one replica, although there are {brokers} brokers: --override changes "
-            f"{', '.join(single)}"
+            f"new topics still get one replica, although there are {brokers} brokers ({', '.join(sorted(single))}): "
+            "--replication-factor changes that"
         )
 
 

@@ -15,7 +15,7 @@ from klamm.handover.node_access import hidden_values
 from klamm.handover.releases import first_release
 from klamm.handover.wishes import KAFKA, KLAMM, Design, Wishes
 from klamm.kproto.release import KAFKA_RELEASE
-from klamm.server.config import foreign, no_effect, profiles
+from klamm.server.config import foreign, no_effect
 from klamm.server.config.authorizer_settings import ACL_AUTHORIZERS, CLASS_NAME, STANDARD_AUTHORIZER
 from klamm.server.config.definitions import BROKER, BROKER_QUOTA, broker_key, definitions
 from klamm.server.config.keys import Required
@@ -41,6 +41,7 @@ _MUST_AGREE: Final = re.compile(
     r"|(.*\.)?ssl\.client\.auth|.*\.num\.partitions"
 )
 """A partition that moves to a broker with another value would lose records or protection."""
+_DELAY: Final = "group.initial.rebalance.delay.ms"
 _STATIC_SOURCE: Final = 4
 
 
@@ -66,12 +67,9 @@ def inherited(
     first = next(iter(result.values()))
     for sentence in no_effect.warnings(first) if wishes.engine == KLAMM else ():
         design.note(f"in klamm, {sentence}")
-    delays = {name: text for name, text in profiles.PROFILES[profiles.TEST].items() if name.endswith(".delay.ms")}
-    if any(first.get(name) == text and name not in wishes.overrides for name, text in delays.items()):
-        design.note(
-            "groups still start without Kafka's delay of 3 s (group.initial.rebalance.delay.ms=0), but the new nodes "
-            "do not have klamm.lenient of the test profile: clients must retry their first requests, as with any Kafka"
-        )
+    if wishes.engine == KAFKA and wishes.overrides.get(_DELAY, first.get(_DELAY)) == "0":
+        design.note(f"groups still start without Kafka's delay of 3 s ({_DELAY}=0), as in the test profile")
+        design.note("Kafka has no klamm.lenient: clients must retry their first request for a new topic or group")
     return result
 
 
@@ -102,6 +100,8 @@ def _own(node_id: int, entries: Sequence[configs.Setting], wishes: Wishes, desig
 
 
 def _is_wanted(name: str, text: str | None, wishes: Wishes, design: Design) -> bool:
+    if name in PLACE:
+        return True
     key, reason = broker_key(name), ""
     if name in definitions(BROKER_QUOTA):
         reason = "it can only be set dynamically"

@@ -179,7 +179,7 @@ def test_brokers_that_differ():
         assert [node.settings.get("message.max.bytes") for node in design.nodes] == [None, "99999"]
         design, _ = designed(cluster.bootstrap_servers, "--override", "log.retention.ms=-1", "--brokers", "1")
     assert design.obstacles == [] and design.nodes[0].settings["offsets.topic.replication.factor"] == "1"
-    one(design.notes, "default.replication.factor becomes 1 instead of 2")
+    one(design.notes, "lowered to 1, the number of new brokers: default.replication.factor")
 
 
 @pytest.mark.parametrize(
