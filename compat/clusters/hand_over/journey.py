@@ -1,0 +1,104 @@
+"""A small cluster that goes from engine to engine, by klamm's commands alone."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any, Final
+
+from compat.harness.waiting import wait_until, wait_until_ready
+from klamm.handover import new_nodes
+from klamm.handover.wishes import KAFKA, NewNode, Wishes
+
+PATIENCE_S: Final = 200.0
+_KLAMM: Final = (sys.executable, "-m", "klamm")
+
+
+class Journey:
+    """`servers` and `nodes` are those of the last hand-over. `access`: the options of an administrator."""
+
+    def __init__(self, folder: Path, servers: str) -> None:
+        self.folder, self.servers = folder, servers
+        self.nodes: list[NewNode] = []
+        self._sides: list[Wishes] = []
+        settings = folder / "klamm-secure/client.properties"
+        self.access = ["--command-config", str(settings)] if settings.exists() else []
+
+    def attempt(self, *arguments: str, lines: str = "") -> subprocess.CompletedProcess[str]:
+        """Run a command of klamm on the cluster, as the administrator unless the arguments name another user."""
+        access = [] if "--command-config" in arguments else self.access
+        command = [*_KLAMM, *arguments, "-b", self.servers, *access]
+        return subprocess.run(command, input=lines, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+
+    def run(self, *arguments: str, lines: str = "") -> str:
+        done = self.attempt(*arguments, lines=lines)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def hand_over(self, engine: str, *options: str) -> str:
+        """Returns what the command has printed for people. Old nodes of Kafka are stopped when it waits for that."""
+        wishes = Wishes(engine, self.folder / f"{len(self._sides) + 1}-{engine}")
+        self._sides.append(wishes)
+        command = [*_KLAMM, "cluster", "hand-over", "-b", self.servers, *self.access, "--to", engine, *options]
+        command += ["--dir", str(wishes.directory), "--start", "--yes", "--json", "--timeout", str(PATIENCE_S)]
+        events: list[dict[str, Any]] = []
+        with subprocess.Popen(command, cwd=self.folder, stdout=subprocess.PIPE, text=True) as process:
+            try:
+                for line in process.stdout or ():
+                    events.append(event := json.loads(line))
+                    is_waiting = (event["step"], event["event"]) == ("leave", "waiting")
+                    if is_waiting and len(self._sides) > 1 and self._sides[-2].engine == KAFKA:
+                        _signal(self.nodes, signal.SIGTERM)
+                process.wait()
+            finally:
+                process.kill()
+        text = "\n".join(event["text"] for event in events)
+        assert process.returncode == 0, text
+        self.nodes = new_nodes.read(wishes, None)
+        self.servers = ",".join(node.address for node in self.nodes if node.address)
+        return text
+
+    def restart(self) -> None:
+        """Stop the nodes of the last hand-over, and start them from their files."""
+        for nodes in ([each for each in self.nodes if not each.controller_listener], self.nodes):
+            _signal(nodes, signal.SIGTERM)
+            wait_until(lambda some=nodes: all(map(new_nodes.failure, some)), "the end", timeout_s=PATIENCE_S)  # type: ignore[misc]
+        for node in self.nodes:
+            new_nodes.ensure_running(node, self._sides[-1], "")
+        wait_until(lambda: self.attempt("cluster", "status").returncode == 0, "health", timeout_s=PATIENCE_S, pause_s=1)
+
+    def kill(self) -> None:
+        for wishes in self._sides:
+            _signal(new_nodes.read(wishes, None), signal.SIGKILL)
+
+
+def _signal(nodes: list[NewNode], number: int) -> None:
+    for node in nodes:
+        with suppress(FileNotFoundError, ProcessLookupError):
+            if new_nodes.failure(node) is None:
+                os.kill(int((node.config.parent / "pid").read_text()), number)
+
+
+@contextmanager
+def journey(folder: Path, *options: str) -> Iterator[Journey]:
+    """It begins with `klamm start` and these options."""
+    ready = folder / "ready.json"
+    command = [*_KLAMM, "start", "--port", "0", "--ready-file", str(ready), *options]
+    with (
+        open(folder / "klamm.log", "wb") as log,
+        subprocess.Popen(command, cwd=folder, stdout=log, stderr=log, start_new_session=True) as process,
+    ):
+        cluster = None
+        try:
+            cluster = Journey(folder, wait_until_ready(process, ready, timeout_s=PATIENCE_S)["bootstrap_servers"])
+            yield cluster
+        finally:
+            process.kill()  # its nodes end with it
+            if cluster is not None:
+                cluster.kill()

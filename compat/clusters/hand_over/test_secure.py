@@ -1,0 +1,66 @@
+"""A cluster of `--secure` goes to Kafka and back without further options, and is as protected as before."""
+
+from pathlib import Path
+
+import pytest
+
+from compat.clusters.hand_over.journey import Journey, journey
+
+pytestmark = [pytest.mark.soak, pytest.mark.needs("java", "mvn"), pytest.mark.timeout(900)]
+
+
+def access_of(cluster: Journey, user: str, password: str = "") -> list[str]:
+    """The options of another user than admin."""
+    text = Path(cluster.access[1]).read_text().replace("admin-secret", password or f"{user}-secret")
+    text = text.replace('"admin"', f'"{user}"')
+    if "sasl." not in text:
+        lines = [line for line in text.splitlines() if not line.startswith("ssl.key")]
+        certificate = cluster.folder / f"klamm-secure/{user}.pem"
+        text = "\n".join([*lines, "ssl.keystore.type=PEM", f"ssl.keystore.location={certificate}"])
+    (cluster.folder / user).write_text(text)
+    return ["--command-config", str(cluster.folder / user)]
+
+
+def check_protection(cluster: Journey, word: str, has_passwords: bool) -> None:
+    cluster.run("produce", "orders", *access_of(cluster, "alice"), lines=word)
+    refused = cluster.attempt("produce", "orders", *access_of(cluster, "bob"), lines="bob")
+    assert refused.returncode == 1 and "AUTHORIZATION_FAILED" in refused.stderr, refused.stderr
+    if has_passwords:
+        assert cluster.attempt("topics", "list", *access_of(cluster, "alice", "wrong")).returncode == 2
+
+
+@pytest.mark.parametrize(
+    "options",
+    ["tls,scram,acl", "mtls,acl --memory", "plain,acl --brokers 3", "tls,scram,acl --brokers 2 --controllers 1"],
+)
+def test_to_kafka_and_back(tmp_path, options):
+    with journey(tmp_path, "--secure", *options.split(), "--topic", "orders:1") as cluster:
+        cluster.run("acls", "create", "--allow-principal", "alice", "--producer", "--topic", "orders")
+        check_protection(cluster, "first", "mtls" not in options)
+        printed = ""
+        for engine in ("kafka", "klamm"):
+            printed += cluster.hand_over(engine)
+            check_protection(cluster, engine, "mtls" not in options)
+        cluster.restart()
+        check_protection(cluster, "last", "mtls" not in options)
+        assert cluster.run("consume", "orders", "--exit").split() == ["first", "kafka", "klamm", "last"]
+    assert "admin-secret" not in printed
+    assert (tmp_path / "klamm-secure/klamm-node.secret").read_text().strip() not in printed
+
+
+def test_tokens_stay_valid(tmp_path):
+    """The issuer ends with klamm, but Kafka accepts what it has signed."""
+    from confluent_kafka import Producer
+
+    from tests.cli.test_secure_ports import as_admin
+
+    with journey(tmp_path, "--secure", "oauth,acl", "--topic", "orders:1") as cluster:
+        token = as_admin("oauth", tmp_path / "klamm-secure")[1]["authorization"].removeprefix("Bearer ")
+        assert "another issuer" in cluster.hand_over("kafka")
+        producer, errors = Producer({
+            "bootstrap.servers": cluster.servers, "security.protocol": "SASL_PLAINTEXT",
+            "sasl.mechanism": "OAUTHBEARER", "oauth_cb": lambda _: (token, 4e9),
+        }), []  # fmt: skip
+        producer.produce("orders", b"x", on_delivery=lambda error, _: errors.append(error))
+        producer.flush(60)
+        assert errors == [None]
