@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import shutil
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -66,10 +65,9 @@ def node_of(
 
 
 def write(design: Design, wishes: Wishes) -> None:
-    """Write the whole folder or nothing. Raises ValueError, OSError."""
+    """Write the folder. After a kill, `read` finds all nodes or none. Raises ValueError, OSError."""
     if read(wishes, design.cluster_id):
         raise ValueError(f"{wishes.directory} has the files of an earlier run")
-    draft = wishes.directory.with_name(f".{wishes.directory.name}.klamm-{os.getpid()}")
     index = {
         "cluster_id": design.cluster_id,
         "engine": wishes.engine,
@@ -78,25 +76,24 @@ def write(design: Design, wishes: Wishes) -> None:
         "client_listener": design.client_listener,
         "old_controllers": design.old_controllers,
     }
-    draft.mkdir(parents=True)
-    try:
-        for node in design.nodes:
-            (draft / node.config.parent.name).mkdir()
-            lines = [f"{name}={escape_for_java(text)}\n" for name, text in node.settings.items()]
-            write_private(draft / node.config.parent.name / SETTINGS_FILE, "".join([_HEADER, *lines]).encode())
-        RealDisk().write_atomic(str(draft / _INDEX), json.dumps(index, indent=1).encode())
-        if wishes.directory.is_dir():
-            wishes.directory.rmdir()  # it is empty
-        draft.rename(wishes.directory)
-    finally:
-        shutil.rmtree(draft, ignore_errors=True)
+    wishes.directory.mkdir(parents=True, exist_ok=True)
+    # The first index claims the folder, and the second one makes its nodes count.
+    _write_index(wishes, index | {"nodes": []})
+    for node in design.nodes:
+        lines = [f"{name}={escape_for_java(text)}\n" for name, text in node.settings.items()]
+        write_private(node.config, "".join([_HEADER, *lines]).encode())
+    _write_index(wishes, index)
 
 
 def read(wishes: Wishes, cluster_id: str | None) -> list[NewNode]:
     """The nodes of an earlier run, as their files are now; none without one. Raises ValueError, OSError."""
-    if not os.path.lexists(wishes.directory) or (wishes.directory.is_dir() and not any(wishes.directory.iterdir())):
+    if not os.path.lexists(wishes.directory) or (
+        wishes.directory.is_dir() and set(os.listdir(wishes.directory)) <= {f"{_INDEX}.tmp"}
+    ):
         return []
     index = _index(wishes)
+    if not index["nodes"]:
+        return []
     if cluster_id not in (None, index["cluster_id"]):
         raise ValueError(
             f"{wishes.directory} belongs to cluster {index['cluster_id']}, not {cluster_id}: choose another --dir"
@@ -150,6 +147,10 @@ def forget_old_controllers(nodes: list[NewNode], wishes: Wishes) -> None:
         changed = content.replace(f"{BOOTSTRAP}={before}".encode(), f"{BOOTSTRAP}={after}".encode())
         if after and changed != content:
             write_private(node.config, changed)
+
+
+def _write_index(wishes: Wishes, index: Mapping[str, object]) -> None:
+    RealDisk().write_atomic(str(wishes.directory / _INDEX), json.dumps(index, indent=1).encode())
 
 
 def _index(wishes: Wishes) -> dict[str, Any]:

@@ -12,11 +12,14 @@ from klamm.engine.installation import Installation, log4j_settings
 from klamm.handover.wishes import KAFKA, NewNode, Wishes
 from klamm.kproto.release import KAFKA_VERSION
 from klamm.log.dirs.meta_properties import FILE
+from klamm.server.config.environment import JAAS_FILE
 from klamm.system import detached
 
 _LOG: Final = "node.log"
 _PID: Final = "pid"
 _LOG_TAIL_BYTES: Final = 1 << 16
+_LAST_LINES: Final = 40
+"""Without those of stack traces. An error before them was not the cause of the end."""
 _HEAP: Final = "1g"
 """As in Kafka's own script."""
 _JAVA_VARIABLES: Final = ("KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_OPTS")
@@ -67,7 +70,8 @@ def failure(node: NewNode) -> str | None:
         return None
     with open(log, "rb") as file:
         file.seek(max(log.stat().st_size - _LOG_TAIL_BYTES, 0))
-        lines = [line for line in file.read().decode(errors="replace").splitlines() if line.strip()]
+        lines = [line for line in file.read().decode(errors="replace").splitlines() if line[:1].strip()]
+    lines = lines[-_LAST_LINES:]
     causes = [
         line for line in lines if re.match(r"klamm: |(Caused by: |Exception in .*)?[\w.$]+(Exception|Error)\b", line)
     ]
@@ -89,7 +93,8 @@ def _klamm_arguments(node: NewNode, cluster_id: str) -> list[list[str]]:
 
 
 def _java_options(node: NewNode) -> list[str]:
-    """Kafka reads keys and tokens only from addresses that an option of the JVM allows."""
+    """Kafka takes a JAAS file, and the addresses from which it may read keys and tokens, as options of the JVM."""
     names = ("sasl.oauthbearer.jwks.endpoint.url", "sasl.oauthbearer.token.endpoint.url")
-    urls = sorted({text for name, text in node.settings.items() if name.endswith(names)})
-    return [f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={','.join(urls)}"] if urls else []
+    urls = ",".join(sorted({text for name, text in node.settings.items() if name.endswith(names)}))
+    properties = {"org.apache.kafka.sasl.oauthbearer.allowed.urls": urls, JAAS_FILE: node.settings.get(JAAS_FILE)}
+    return [f"-D{name}={text}" for name, text in properties.items() if text]

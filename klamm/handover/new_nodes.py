@@ -17,7 +17,7 @@ from klamm.client.blocking import Client
 from klamm.client.cluster import BROKER, CONTROLLER, ClusterState, NodeState
 from klamm.handover.folder import BOOTSTRAP, addresses_in, folder_of, forget_old_controllers, node_of, read, write
 from klamm.handover.local_nodes import commands, ensure_running, failure
-from klamm.handover.node_access import admit_nodes, check_access
+from klamm.handover.node_access import admit_nodes, check_access, name_handlers
 from klamm.handover.node_settings import PLACE, Settings, inherited
 from klamm.handover.wishes import KAFKA, Design, NewNode, Wishes
 from klamm.kproto.errors import KafkaError
@@ -70,7 +70,7 @@ def design(client: Client, state: ClusterState, old_ids: Collection[int], wishes
     models = inherited(described, state, wishes, result)
     first = next(node for node in old if node.node_id in models)
     result.client_listener = _client_listener(first, models[first.node_id])
-    check_access(client, models[first.node_id], result)
+    check_access(client, models[first.node_id], wishes, result)
     voters = {voter.node_id for voter in state.quorum.voters}
     has_separate = any(node.node_id in voters and BROKER not in node.roles for node in old)
     if has_separate:
@@ -98,6 +98,7 @@ def _nodes(placed: Mapping[int, Settings], hosts: Mapping[int, str], wishes: Wis
     for node_id, settings in placed.items():
         settings.update(wishes.overrides_of(node_id))
         admit_nodes(settings)
+        name_handlers(settings)
         port = (
             next(registries[hosts[node_id]]) if wishes.registry_port and BROKER in settings["process.roles"] else None
         )

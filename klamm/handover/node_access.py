@@ -18,6 +18,7 @@ from klamm.kproto.request import ANONYMOUS
 from klamm.presets.preset import INTERNAL, MECHANISMS, USER, login_settings
 from klamm.presets.secure_folder import stored_secret
 from klamm.server.config.authorizer_settings import CLASS_NAME, SUPER_USERS, is_open_by_default
+from klamm.server.config.listener_settings import SERVER_HANDLER, ListenerSettings
 from klamm.server.config.listeners import CONTROLLER_NAMES, LISTENERS, PLAINTEXT, PROTOCOL_MAP
 from klamm.server.config.profiles import CONTROLLER
 from klamm.server.config.values import split_list
@@ -86,14 +87,25 @@ def admit_nodes(settings: dict[str, str]) -> None:
         settings[SUPER_USERS] = ";".join(dict.fromkeys([*users, NODE_PRINCIPAL]))
 
 
-def check_access(client: Client, settings: Mapping[str, str], design: Design) -> None:
+def name_handlers(settings: dict[str, str]) -> None:
+    """klamm reads the class that checks tokens under any name. Kafka would ignore it, and accept unsigned tokens."""
+    for name in addresses_in(settings[LISTENERS]):
+        for each in ListenerSettings(settings, name, _protocol(settings, name)).with_mechanisms()[1:]:
+            if handler := settings.get(each.name(SERVER_HANDLER)):
+                settings[each.forms(SERVER_HANDLER)[0]] = handler
+
+
+def check_access(client: Client, settings: Mapping[str, str], wishes: Wishes, design: Design) -> None:
     """Add an obstacle if the old nodes, which have these settings, would not let a node in."""
     name = split_list(settings[CONTROLLER_NAMES].upper())[0]
     own = addresses_in(settings.get(LISTENERS, "")).get(name)
-    if own is not None and not own.port and not any(map(_listens, design.old_controllers)):
+    is_added = own is not None and not own.port
+    if (is_added or not wishes.hosts) and not any(map(_listens, design.old_controllers)):
+        where = ", ".join(design.old_controllers) or "any address"
         design.refuse(
-            "klamm opens no controller listener by itself beside one with TLS or SASL: start it with one in "
-            f"`listeners`, such as {name}://127.0.0.1:9093"
+            f"this machine reaches no controller at {where}: start the old nodes with a controller listener that it "
+            f"can reach in `listeners`, such as {name}://127.0.0.1:9093"
+            + (". klamm opens none by itself beside a listener with TLS or SASL" if is_added else "")
         )
     between = settings.get("inter.broker.listener.name") or settings.get("security.inter.broker.protocol", PLAINTEXT)
     is_anonymous = PLAINTEXT in (_protocol(settings, name), _protocol(settings, between.upper()))

@@ -17,8 +17,10 @@ from klamm.handover.wishes import KAFKA, KLAMM, Design, Wishes
 from klamm.kproto.release import KAFKA_RELEASE
 from klamm.server.config import foreign, no_effect
 from klamm.server.config.authorizer_settings import ACL_AUTHORIZERS, CLASS_NAME, STANDARD_AUTHORIZER
-from klamm.server.config.definitions import BROKER, BROKER_QUOTA, broker_key, definitions
+from klamm.server.config.definitions import BROKER, BROKER_QUOTA, definitions
+from klamm.server.config.environment import JAAS_FILE
 from klamm.server.config.keys import Required
+from klamm.server.config.listener_settings import prefixed_key
 from klamm.server.config.local_cluster import AUTO_JOIN
 from klamm.server.config.unserved import refusals
 from klamm.server.config.values import render, split_list
@@ -102,7 +104,7 @@ def _own(node_id: int, entries: Sequence[configs.Setting], wishes: Wishes, desig
 def _is_wanted(name: str, text: str | None, wishes: Wishes, design: Design) -> bool:
     if name in PLACE:
         return True
-    key, reason = broker_key(name), ""
+    key, reason = prefixed_key(name), ""
     if name in definitions(BROKER_QUOTA):
         reason = "it can only be set dynamically"
     elif key is None and foreign.warning_for(name) != "":
@@ -129,7 +131,12 @@ def _with_absolute_paths(settings: Settings, wishes: Wishes, design: Design) -> 
     """A new node has another working directory, and may be on another machine."""
     result = dict(settings)
     for name, path in settings.items():
-        if not name.endswith("store.location") or not path or name in wishes.overrides:
+        if (
+            not name.endswith(("store.location", JAAS_FILE))
+            or not path
+            or path.startswith("file:")
+            or name in wishes.overrides
+        ):
             continue
         result[name] = os.path.abspath(path)
         if wishes.hosts and not wishes.is_local:
@@ -146,7 +153,7 @@ def _compare(settings: Mapping[int, Settings], wishes: Wishes, design: Design) -
         values = {node_id: each.get(name, "the default") for node_id, each in settings.items()}
         if len(set(values.values())) > 1:
             listed = ", ".join(f"{text} on {node_id}" for node_id, text in values.items())
-            key = broker_key(name)
+            key = prefixed_key(name)
             start = f"{name} differs between the brokers" + ("" if key is None or key.is_sensitive else f" ({listed})")
             if _MUST_AGREE.fullmatch(name):
                 design.refuse(f"{start}: choose one value with --override {name}=VALUE")

@@ -6,6 +6,7 @@ import signal
 import socket
 import sys
 from contextlib import contextmanager
+from unittest.mock import patch
 
 import pytest
 
@@ -16,7 +17,11 @@ from klamm.client import configs
 from klamm.client.cluster import describe_cluster, describe_quorum
 from klamm.client.operation import FindCoordinator
 from klamm.handover import new_nodes
+from klamm.presets.token_issuer import key_set
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
+from klamm.server.config.environment import JAAS_FILE
+from klamm.server.config.unserved import SIGNED_TOKENS
+from klamm.server.security.node_secret import jaas_config
 from klamm.testing import Cluster
 from tests.cli.test_start_command import started
 
@@ -208,15 +213,17 @@ def test_invalid_options(arguments):
         new_node_options.wishes_of(options(*arguments.split()))
 
 
-def test_only_its_own_folder_is_used(plain, tmp_path):
+def test_only_its_own_folder_is_used(plain):
     design, wishes = designed(plain)
     wishes.directory.mkdir()
     (wishes.directory / "mine").write_text("text")
     with pytest.raises(ValueError, match="is not the folder of a hand-over"):
         new_nodes.write(design, wishes)
     (wishes.directory / "mine").unlink()
+    with patch("klamm.handover.folder.write_private", side_effect=KeyboardInterrupt), pytest.raises(KeyboardInterrupt):
+        new_nodes.write(design, wishes)
+    assert new_nodes.read(wishes, design.cluster_id) == []
     new_nodes.write(design, wishes)
-    assert os.listdir(tmp_path) == ["hand-over-to-kafka"]
     with pytest.raises(ValueError, match="belongs to cluster"):
         new_nodes.read(wishes, "other")
     for other in ("--brokers=2", "--override=num.partitions=2"):
@@ -236,11 +243,39 @@ def test_nodes_that_would_be_refused(tmp_path):
         f"listener.name.sasl_plaintext.plain.sasl.jaas.config={login}\nsasl.enabled.mechanisms=PLAIN\n"
         f"authorizer.class.name={STANDARD_AUTHORIZER}\nsuper.users=User:a\nlisteners=SASL_PLAINTEXT://127.0.0.1:0"
     )
-    for more, words in (("", "opens no controller listener"), (",CONTROLLER://127.0.0.1:0", "the ACLs would refuse")):
+    for more, words in (("", "klamm opens none by itself"), (",CONTROLLER://127.0.0.1:0", "the ACLs would refuse")):
         (tmp_path / "old").write_text(own + more)
         with Cluster(config=dict(line.split("=", 1) for line in (own + more).splitlines())) as cluster:
             design, _ = designed(cluster.bootstrap_servers, "--command-config=client", "--old-config=old")
         assert len(design.obstacles) == 1 and words in design.obstacles[0]
+
+
+def test_kafka_checks_tokens_as_klamm_did(tmp_path):
+    (tmp_path / "jaas").write_text(f"KafkaServer {{ {jaas_config('OAUTHBEARER', {})} }};")
+    (tmp_path / "old").write_text(f"{JAAS_FILE}=jaas")
+    prefix, keys = "listener.name.tokens.oauthbearer.", key_set(tmp_path).as_uri()
+    settings = {
+        "listeners": "PLAINTEXT://127.0.0.1:0,TOKENS://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,TOKENS:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "sasl.enabled.mechanisms": "OAUTHBEARER",
+        "sasl.server.callback.handler.class": SIGNED_TOKENS[0],
+        "sasl.oauthbearer.jwks.endpoint.url": keys,
+        JAAS_FILE: "jaas",
+        "sasl.oauthbearer.expected.audience": "us",
+        f"{prefix}sasl.oauthbearer.expected.issuer": "them",
+    }
+    issuer, login = f"--override={prefix}sasl.oauthbearer.expected.issuer=them", "--old-config=old"
+    with Cluster(config=settings) as cluster:
+        one(
+            designed(cluster.bootstrap_servers, login)[0].obstacles,
+            f"the value of {prefix}sasl.oauthbearer.expected.issuer",
+        )
+        design, wishes = designed(cluster.bootstrap_servers, issuer, login)
+    assert design.obstacles == []
+    assert design.nodes[0].settings[f"{prefix}sasl.server.callback.handler.class"] == SIGNED_TOKENS[0]
+    assert (
+        f"allowed.urls={keys} -D{JAAS_FILE}={tmp_path / 'jaas'}" in new_nodes.commands(design.nodes[0], wishes, "id")[1]
+    )
 
 
 def test_a_node_is_started_once_and_names_its_failure(plain):

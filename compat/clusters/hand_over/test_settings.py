@@ -35,7 +35,7 @@ def test_static_settings_apply_on_both_engines(tmp_path):
             assert ("metric.reporters stays behind" in printed) == (engine == "kafka")
             check_retention(cluster, engine)
             assert cluster.run("consume", "kept", "--group", "g", "--from-beginning", "--exit") == ""
-            (node,) = json.loads(cluster.run("cluster", "status", "--json"))["nodes"]
+            node = json.loads(cluster.run("cluster", "status", "--json"))["nodes"][-1]
             assert node["rack"] == SETTINGS["broker.rack"]
             assert [any(path.glob("__consumer_offsets-*")) for path in cluster.nodes[0].log_dirs] == [True, True]
 
