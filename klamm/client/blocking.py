@@ -45,6 +45,8 @@ _LOOKUP_AGE_S: Final = 5.0
 """After this time leaders are looked up again, so that new partitions are used."""
 _FIND_ONE_KEY: Final = 3
 """The last version of FindCoordinator for a single group."""
+_NAMES_SOFTWARE: Final = 3
+"""The first version of ApiVersions with features. Before a login, Kafka allows no second request to choose one."""
 
 
 class BlockingClock(Protocol):
@@ -174,7 +176,7 @@ class Client:
                 suppress(OSError, ProtocolError, KafkaError),
                 WireClient(address, timeout_s, self._client_id, tls) as connection,
             ):
-                return connection.ask_newest(request, message_class("ApiVersionsResponse"))
+                return connection.ask(request, _NAMES_SOFTWARE, message_class("ApiVersionsResponse"))
         return None
 
     def _forget(self) -> None:

@@ -45,7 +45,7 @@ def before_start(client: Client, plan: Plan, wishes: Wishes, *, is_throttled: bo
         return [f"no response from {nodes_text(plan.unknown)}: start it, or move its replicas and unregister it"]
     if not plan.old:
         return []
-    names = sorted({topic for topic, _ in plan.targets})
+    names = sorted({topic for topic, _ in plan.moves.targets})
     settings = client.run(configs.describe_configs(configs.TOPIC, names, keys=[_MIN_IN_SYNC, _TIERED]))
     of_topics = {name: {row.name: row.value or "" for row in rows} for name, rows in settings.items()}
     of_old = {node_id: client.run(settings_of(node_id)) for node_id in plan.old & plan.sizes.keys()}
@@ -120,10 +120,7 @@ def _replicas(plan: Plan, wishes: Wishes, settings: Mapping[str, Mapping[str, st
     brokers, factor = len(plan.racks), wishes.replication_factor
     if factor is not None and factor > brokers:
         yield f"--replication-factor {factor} needs as many new brokers, not {brokers}: use --brokers {factor}"
-    now = {(one.topic, one.index): one.replicas for one in plan.state.partitions}
-    fewer = {
-        key[0]: len(ids) for key, ids in plan.targets.items() if len(ids) < len(plan.old.intersection(now.get(key, ())))
-    }
+    fewer = {key[0]: len(ids) for key, ids in plan.moves.targets.items() if len(ids) < len(plan.moves.assigned[key])}
     if fewer and factor is None:
         yield (
             f"{counted(brokers, 'new broker')} cannot hold all replicas of {_some(list(fewer))}: use more with "
@@ -137,7 +134,7 @@ def _replicas(plan: Plan, wishes: Wishes, settings: Mapping[str, Mapping[str, st
 
 def _local_disks(plan: Plan, wishes: Wishes) -> Iterator[str]:
     """The old nodes delete a partition only when it has moved, so their space does not count."""
-    lacking, disks = bytes_to_copy(plan.targets, plan.sizes), dict[int, tuple[str, list[int]]]()
+    lacking, disks = bytes_to_copy(plan.moves.targets, plan.sizes), dict[int, tuple[str, list[int]]]()
     for node in plan.nodes:
         if (
             node.log_dirs

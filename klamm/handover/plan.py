@@ -18,12 +18,24 @@ from klamm.kproto.request import TopicPartition
 from klamm.metadata import features
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listeners import ADVERTISED, CONTROLLER_NAMES, LISTENERS
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
 
 Listener = tuple[str, str, int]
 _PROBE_TIMEOUT_S: Final = 10.0
+
+
+class Moves(NamedTuple):
+    """The replicas of partitions."""
+
+    assigned: Mapping[TopicPartition, list[int]] = {}
+    """Of all; for one that is moving, those that it will have."""
+    targets: Mapping[TopicPartition, list[int]] = {}
+    """The new ones of those that have still to move."""
+    moving: Collection[TopicPartition] = ()
+    """Those that are on their way to their targets."""
 
 
 @dataclass
@@ -46,7 +58,7 @@ class Plan:
     """Those that stay. One that votes already needs no listener."""
     sizes: dict[int, dict[TopicPartition, int]] = field(default_factory=dict)
     """The bytes of the replicas on each broker that runs."""
-    targets: dict[TopicPartition, list[int]] = field(default_factory=dict)
+    moves: Moves = field(default_factory=Moves)
     is_resumed: bool = False
 
     @property
@@ -88,7 +100,7 @@ def make_plan(client: Client, wishes: Wishes) -> Plan:
         plan.design.note(f"the cluster has {nodes_text(others, software)} already, so no further nodes are made")
     plan.sizes = client.run(replica_sizes(state))
     if plan.racks:
-        plan.targets = client.run(next_targets(state, plan.racks, wishes.replication_factor))[0]
+        plan.moves = client.run(next_moves(state, plan.racks, wishes.replication_factor))
     return plan
 
 
@@ -119,14 +131,13 @@ def replica_sizes(state: ClusterState) -> Operation[dict[int, dict[TopicPartitio
     return sizes
 
 
-def next_targets(
+def next_moves(
     state: ClusterState, racks: Mapping[int, str | None], replication_factor: int | None
-) -> Operation[tuple[dict[TopicPartition, list[int]], set[TopicPartition]]]:
-    """The new replicas of each partition that has still to move, and which of these partitions are moving there."""
+) -> Operation[Moves]:
     moving = yield from topics.reassignment_targets()
     assigned = {(one.topic, one.index): one.replicas for one in state.partitions} | moving
     placed = place(assigned, racks, replication_factor)
-    return moving | placed, moving.keys() - placed.keys()
+    return Moves(assigned, moving | placed, moving.keys() - placed.keys())
 
 
 def bytes_to_copy(

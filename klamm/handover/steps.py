@@ -15,7 +15,7 @@ from klamm.client.blocking import BlockingClock, Refused, failure_text
 from klamm.client.cluster import BROKER, ClusterState, QuorumReplica, describe_cluster
 from klamm.handover import folder, members, new_nodes, obstacles, throttle
 from klamm.handover.members import counted, nodes_text, partitions_on, serving_brokers
-from klamm.handover.plan import Plan, bytes_to_copy, make_plan, next_targets, replica_sizes
+from klamm.handover.plan import Plan, bytes_to_copy, make_plan, next_moves, replica_sizes
 from klamm.handover.wishes import KAFKA, Wishes
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -148,7 +148,7 @@ class HandOver:
 
     def _check_members(self, state: ClusterState) -> list[str]:
         self._await_members(state)
-        targets, _ = self.client.run(next_targets(state, self.plan.racks, self._wishes.replication_factor))
+        targets = self.client.run(next_moves(state, self.plan.racks, self._wishes.replication_factor)).targets
         lacking = bytes_to_copy(targets, self.client.run(replica_sizes(state)))
         return self.client.run(obstacles.after_joining(self.plan, state, lacking))
 
@@ -160,11 +160,11 @@ class HandOver:
 
     def _replicas(self) -> None:
         self._until(lambda: self._mark(self.plan.old))
-        if self._rate and self.plan.targets:
+        if is_throttled := bool(self._rate and self.plan.moves.targets):
             self._until(lambda: self.client.run(throttle.set_rate(self._rate)))
         else:
             self._repeat(self._remove_throttle)
-        self._repeat(lambda state: self._move(state, is_throttled=bool(self._rate and self.plan.targets)))
+        self._repeat(lambda state: self._move(state, is_throttled=is_throttled))
         self._repeat(self._remove_throttle)
 
     def _mark(self, leaving: Collection[int]) -> None:
@@ -184,7 +184,7 @@ class HandOver:
         if not (left := partitions_on(state, self.plan.old)):
             return
         factor = self._wishes.replication_factor
-        targets, moving = self.client.run(next_targets(state, self.plan.racks, factor))
+        _, targets, moving = self.client.run(next_moves(state, self.plan.racks, factor))
         begun = [key for key in targets if key not in moving][: max(MOVING_MAX - len(moving), 0)]
         if is_throttled and (names := {topic for topic, _ in (*moving, *begun)} - self._throttled):
             self.client.run(throttle.apply_to(sorted(names)))

@@ -31,7 +31,7 @@ def overview(plan: Plan, wishes: Wishes, rate: int) -> Iterator[str]:
     yield f"  feature levels   metadata.version {features.level_name(level)}{needs}, {', '.join(others)}"
     yield f"  internal topics  {', '.join(internal) or 'none yet'}"
     yield f"  leaving          {nodes_text(plan.old, plan.software)}"
-    lacking = bytes_to_copy(plan.targets, plan.sizes)
+    lacking = bytes_to_copy(plan.moves.targets, plan.sizes)
     places = {one.node_id: one.address for one in plan.state.nodes} | {one.node_id: one.address for one in plan.nodes}
     for node_id in sorted(plan.staying):
         roles = [BROKER] * (node_id in plan.racks) + ["controller"] * (node_id in plan.controllers)
@@ -43,7 +43,7 @@ def overview(plan: Plan, wishes: Wishes, rate: int) -> Iterator[str]:
     voting, joining = members.voter_ids(plan.state), f"the command {'starts' if wishes.is_local else 'waits for'} them"
     yield ""
     yield f"  1. join          {f'the nodes get their files in {wishes.directory}; ' * bool(plan.nodes)}{joining}"
-    yield f"  2. replicas      {counted(len(plan.targets), 'partition')} with {size_text(size)} move{pace}"
+    yield f"  2. replicas      {counted(len(plan.moves.targets), 'partition')} with {size_text(size)} move{pace}"
     yield "                   The old nodes delete what has moved: from here on, the way back is another hand-over."
     added, removed = len(plan.controllers.keys() - voting), len(plan.old & voting)
     yield f"  3. controllers   the quorum gains {counted(added, 'voter')}, and loses {removed}"
