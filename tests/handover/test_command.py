@@ -18,7 +18,7 @@ from klamm.client import configs, membership, topics
 from klamm.client.blocking import Client
 from klamm.client.cluster import describe_cluster
 from klamm.client.producing import Appended, NewRecord, Producer
-from klamm.handover import members, new_nodes, obstacles, steps
+from klamm.handover import members, new_nodes, obstacles, steps, throttle
 from klamm.metadata import features
 from klamm.system import detached
 from klamm.testing import Cluster, ClusterError
@@ -161,14 +161,17 @@ def test_the_throttle_holds_and_a_later_run_removes_it(klamm, capsys, monkeypatc
         cluster.create_topic("large", 3)
         for number in range(9):
             produce(cluster, "large", f"{number:0100000}", partition=number % 3)
-        output = klamm(old, *go, "--throttle", "1K", "--replication-factor", "2", until="/s, about")
-        assert "3 partitions and 17" in output and "the same command continues" in output
+        output = klamm(old, *go, "--throttle", "1K", "--replication-factor", "2", until="3 partitions and")
+        assert "the same command continues" in output
+        assert run_on(old, members.default_settings())["leader.replication.throttled.rate"] == "1024"
+        assert run_on(old, throttle.throttled_topics(["large"])) == ["large"]
         assert len(run_on(old, topics.reassignment_targets())) == 2
 
         kill(Path("hand-over-to-kafka/node-3"))
         output = klamm(old, *go, "--throttle", "0", "--json", "--replication-factor", "2")
         new = last_event(output)["bootstrap_servers"]
     assert values(capsys, new, "large") == [f"{number:0100000}" for number in range(9)]
+    assert run_on(new, throttle.throttled_topics(["large"])) == []
     assert {tuple(sorted(ids)) for ids in replicas(new).values()} == {(2, 3)}
     assert list(run_on(new, members.default_settings())) == ["min.insync.replicas"]
 
