@@ -48,6 +48,8 @@ class Ledger:
         self.is_cut_given_up = False
         """The node has stopped while a file of a truncation was in use."""
         self._cut_log: PartitionLog | None = None
+        self._unsynced_cut: list[Entry] = []
+        """What an interrupted truncation has removed without a sync: it can be back after a later power cut."""
         self.flushed_end = 0
         self.cut_ends: list[int] = []
         """Where each truncation has left the end: what is said to be synced after it may be what was there before."""
@@ -137,8 +139,9 @@ class Ledger:
         return batches
 
     def _survived(self, batches: list[bytes], start: int, end: int) -> None:
-        known = {entry.data: entry for entry in (*self._deleted, *self._maybe_there(), *self.entries)}
-        self._cut_log = None
+        cut = [*self._maybe_there(), *(entry for entry in self._unsynced_cut if entry.base_offset >= self.flushed_end)]
+        known = {entry.data: entry for entry in (*self._deleted, *cut, *self.entries)}
+        self._cut_log, self._unsynced_cut = None, [entry for entry in cut if entry.base_offset >= end]
         kept = []
         for data in batches:
             entry = known.get(data)
