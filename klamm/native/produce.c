@@ -135,7 +135,7 @@ static int check_partition(Serving *serving, PyObject *topic) {
     Append *append = &serving->appends[serving->count++];
     append->partition = partition, append->batch = batch, append->size = size;
     if (GET(partition, is_internal) != Py_False || NUMBER(partition, _checks_under_way) ||
-        !check_records(serving, append, GET(GET(partition, log), config)) || !check_append(append))
+        !check_append(append) || !check_records(serving, append, GET(GET(partition, log), config)))
         return 0;
     respond_for(serving, append);
     return 1;
