@@ -9,13 +9,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client import configs, topics
 from klamm.client.cluster import BROKER, ClusterState
-from klamm.client.operation import Operation, Send, check
+from klamm.client.operation import FindLeaders, Operation, Send, check
 from klamm.handover import members, throttle
 from klamm.handover.members import counted, nodes_text
 from klamm.handover.node_settings import INTERNAL_TOPICS
 from klamm.handover.plan import Plan, bytes_to_copy, settings_of
 from klamm.handover.wishes import KLAMM, Wishes
-from klamm.kproto import apis
+from klamm.kproto import apis, errors
+from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest
 from klamm.launch.ports import is_free
 from klamm.metadata import features
@@ -52,6 +53,7 @@ def before_start(client: Client, plan: Plan, wishes: Wishes, *, is_throttled: bo
     obstacles = [
         *_feature_levels(plan, wishes),
         *_old_nodes(plan, of_old, {node_id: client.versions(node_id) for node_id in of_old}),
+        *client.run(_hidden_topics(plan)),
         *_replicas(plan, wishes, of_topics),
         *_local_disks(plan, wishes),
     ]
@@ -99,15 +101,21 @@ def _old_nodes(
         yield f"a hand-over needs the requests of Kafka {_FIRST_RELEASE}, and they are missing on {nodes_text(early)}"
     if joining := [node_id for node_id, each in settings.items() if each.get(AUTO_JOIN) == "true"]:
         yield f"{AUTO_JOIN} is on for {nodes_text(joining)}, which would vote again after the removal: switch it off"
-    seen = {(one.topic, one.index) for one in plan.state.partitions}
-    stored = {partition for node_id in settings for partition in plan.sizes[node_id]}
-    if hidden := {topic for topic, _ in stored - seen}:
-        yield (
-            f"the old nodes store {counted(len(hidden), 'topic')} that this user cannot see: use --command-config with "
-            "a user who may describe all topics"
-        )
     if not plan.is_resumed and (offline := [f"{one.topic}-{one.index}" for one in plan.state.offline]):
         yield f"no leader can send the records of {_some(offline)}: see `klamm cluster status`"
+
+
+def _hidden_topics(plan: Plan) -> Operation[list[str]]:
+    """A list of all topics has only those that the user may describe. Asked by name, a broker says why."""
+    stored = {topic for node_id in plan.old for topic, _ in plan.sizes.get(node_id, ())}
+    others = sorted(stored.difference(one.topic for one in plan.state.partitions))
+    described = (yield FindLeaders(others)).values()
+    if hidden := sum(
+        isinstance(one, KafkaError) and one.code == errors.TOPIC_AUTHORIZATION_FAILED for one in described
+    ):
+        remedy = "use --command-config with a user who may describe all topics"
+        return [f"the old nodes store {counted(hidden, 'topic')} that this user cannot see: {remedy}"]
+    return []
 
 
 def _replicas(plan: Plan, wishes: Wishes, settings: Mapping[str, Mapping[str, str]]) -> Iterator[str]:

@@ -19,6 +19,7 @@ from klamm.handover.plan import Plan, bytes_to_copy, make_plan, next_moves, repl
 from klamm.handover.wishes import KAFKA, Wishes
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.request import TopicPartition
 from klamm.metadata import features
 from klamm.system.amounts import duration_text, size_text
 
@@ -83,6 +84,7 @@ class HandOver:
         self._servers = [*servers, *(node.address for node in self._nodes if node.address)]
         self._client: Client | None = None
         self._throttled: set[str] = set()
+        self._targets: dict[TopicPartition, list[int]] = {}
         self._cordoned: set[int] = set()
         self._removed: set[int] = set()
         self._heard_s: dict[int, float] = {}
@@ -185,6 +187,10 @@ class HandOver:
             return
         factor = self._wishes.replication_factor
         _, targets, moving = self.client.run(next_moves(state, self.plan.racks, factor))
+        # The describing broker may not know yet that a partition has arrived. It must not get another target then.
+        targets = self._targets = {
+            key: ids if key in moving else self._targets.get(key, ids) for key, ids in targets.items()
+        }
         begun = [key for key in targets if key not in moving][: max(MOVING_MAX - len(moving), 0)]
         if is_throttled and (names := {topic for topic, _ in (*moving, *begun)} - self._throttled):
             self.client.run(throttle.apply_to(sorted(names)))
@@ -194,6 +200,7 @@ class HandOver:
             for (topic, index), error in self.client.run(request).items():
                 if error.code not in _OVERTAKEN:
                     raise KafkaError(error.code, f"{topic}-{index} cannot move: {error.message}")
+                del targets[topic, index]
         needed = self.plan.racks.keys() | {node_id for one in left if one.is_offline for node_id in one.replicas}
         if down := needed - set(serving_brokers(state)):
             text = f"waiting for {nodes_text(down)}: {counted(len(left), 'partition')} cannot move otherwise"

@@ -87,8 +87,8 @@ def ending(plan: Plan, wishes: Wishes, servers: str) -> list[str]:
 
 def _registry(wishes: Wishes, servers: str) -> str:
     if wishes.engine != KAFKA:
-        return f"The schemas are in {_SCHEMAS}. A klamm that is started with --registry serves them."
+        return f"The topic {_SCHEMAS} is served by klamm's Schema Registry (--registry) or by another, never by both."
     return (
-        f"Kafka has no Schema Registry. The schemas are in {_SCHEMAS}, in the format of Confluent's registry: start "
-        f"that with kafkastore.bootstrap.servers={servers}"
+        f"klamm's Schema Registry has ended. The topic {_SCHEMAS} has the format of Confluent's registry: start that "
+        f"with kafkastore.bootstrap.servers={servers}, and for TLS or SASL a client's settings with that prefix."
     )

@@ -18,7 +18,7 @@ from klamm.client import configs, membership, topics
 from klamm.client.blocking import Client
 from klamm.client.cluster import describe_cluster
 from klamm.client.producing import Appended, NewRecord, Producer
-from klamm.handover import members, new_nodes, obstacles, steps, throttle
+from klamm.handover import members, new_nodes, obstacles, plan, steps, throttle
 from klamm.metadata import features
 from klamm.system import detached
 from klamm.testing import Cluster, ClusterError
@@ -115,8 +115,8 @@ def test_step_by_step_with_a_topic_created_meanwhile(klamm, capsys, tmp_path):
     with Cluster(data_dir=tmp_path / "old", config=QUICK) as cluster:
         old, go = cluster.bootstrap_servers, ["hand-over", "--start", "--yes", "--json"]
         written = fill(cluster, "orders", 30, partitions=3, config={"retention.ms": "-1"})
-        plan = klamm(old, "hand-over", "--dry-run")
-        assert "3 partitions with" in plan and "Nothing is in the way" in plan and "another hand-over" in plan
+        told = klamm(old, "hand-over", "--dry-run")
+        assert "3 partitions with" in told and "Nothing is in the way" in told and "another hand-over" in told
         assert "add --yes" in klamm(old, "hand-over", status=2)
         assert not Path("hand-over-to-kafka").exists()
 
@@ -300,6 +300,13 @@ def test_obstacles_of_the_moment(klamm):
         assert (obstacles_now(), obstacles_now("--throttle", "0")) == ([moving, throttled], [moving])
         cluster.nodes[3].stop()
         assert obstacles_now() == ["no response from node 3: start it, or move its replicas and unregister it"]
+
+
+def test_a_topic_created_during_the_check_is_no_obstacle(klamm, monkeypatch):
+    real = plan.replica_sizes
+    monkeypatch.setattr(plan, "replica_sizes", lambda state: cluster.create_topic("late") or real(state))
+    with Cluster() as cluster:
+        assert "Nothing is in the way" in klamm(cluster.bootstrap_servers, "hand-over", "--dry-run")
 
 
 def test_a_user_who_does_not_see_all_topics_moves_nothing(klamm, tmp_path):
