@@ -7,8 +7,9 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -23,12 +24,33 @@ _KLAMM: Final = (sys.executable, "-m", "klamm")
 class Journey:
     """`servers` and `nodes` are those of the last hand-over. `access`: the options of an administrator."""
 
-    def __init__(self, folder: Path, servers: str) -> None:
-        self.folder, self.servers = folder, servers
+    def __init__(self, folder: Path, options: Sequence[str]) -> None:
+        self.folder, self._options = folder, options
+        self.servers = ""
         self.nodes: list[NewNode] = []
+        self.access: list[str] = []
         self._sides: list[Wishes] = []
-        settings = folder / "klamm-secure/client.properties"
+        self._first: subprocess.Popen[bytes] | None = None
+
+    def start_first(self) -> None:
+        """Run `klamm start`, after a SIGKILL of all its processes if it runs."""
+        self._kill_first()
+        ready, settings = self.folder / "ready.json", self.folder / "klamm-secure/client.properties"
+        ready.unlink(missing_ok=True)
+        command = [*_KLAMM, "start", "--port", "0", "--ready-file", str(ready), *self._options]
+        with open(self.folder / "klamm.log", "ab") as log:
+            self._first = subprocess.Popen(command, cwd=self.folder, stdout=log, stderr=log)
+        self.servers = wait_until_ready(self._first, ready, timeout_s=PATIENCE_S)["bootstrap_servers"]
         self.access = ["--command-config", str(settings)] if settings.exists() else []
+
+    def _kill_first(self) -> None:
+        if self._first is not None and self._first.poll() is None:
+            with suppress(FileNotFoundError):
+                for node in json.loads((self.folder / "ready.json").read_text())["nodes"]:
+                    with suppress(ProcessLookupError, TypeError):  # it has left
+                        os.kill(node["pid"], signal.SIGKILL)
+            self._first.kill()
+            self._first.wait()
 
     def attempt(self, *arguments: str, lines: str = "") -> subprocess.CompletedProcess[str]:
         """Run a command of klamm on the cluster, as the administrator unless the arguments name another user."""
@@ -43,8 +65,9 @@ class Journey:
 
     def hand_over(self, engine: str, *options: str) -> str:
         """Returns what the command has printed for people. Old nodes of Kafka are stopped when it waits for that."""
-        wishes = Wishes(engine, self.folder / f"{len(self._sides) + 1}-{engine}")
-        self._sides.append(wishes)
+        if not self._sides or self._sides[-1].engine != engine:
+            self._sides.append(Wishes(engine, self.folder / f"{len(self._sides) + 1}-{engine}"))
+        wishes = self._sides[-1]
         command = [*_KLAMM, "cluster", "hand-over", "-b", self.servers, *self.access, "--to", engine, *options]
         command += ["--dir", str(wishes.directory), "--start", "--yes", "--json", "--timeout", str(PATIENCE_S)]
         events: list[dict[str, Any]] = []
@@ -68,12 +91,14 @@ class Journey:
         """Stop the nodes of the last hand-over, and start them from their files."""
         for nodes in ([each for each in self.nodes if not each.controller_listener], self.nodes):
             _signal(nodes, signal.SIGTERM)
-            wait_until(lambda some=nodes: all(map(new_nodes.failure, some)), "the end", timeout_s=PATIENCE_S)  # type: ignore[misc]
+            for node in nodes:
+                wait_until(partial(new_nodes.failure, node), f"the end of node {node.node_id}", timeout_s=PATIENCE_S)
         for node in self.nodes:
             new_nodes.ensure_running(node, self._sides[-1], "")
         wait_until(lambda: self.attempt("cluster", "status").returncode == 0, "health", timeout_s=PATIENCE_S, pause_s=1)
 
     def kill(self) -> None:
+        self._kill_first()
         for wishes in self._sides:
             _signal(new_nodes.read(wishes, None), signal.SIGKILL)
 
@@ -88,17 +113,9 @@ def _signal(nodes: list[NewNode], number: int) -> None:
 @contextmanager
 def journey(folder: Path, *options: str) -> Iterator[Journey]:
     """It begins with `klamm start` and these options."""
-    ready = folder / "ready.json"
-    command = [*_KLAMM, "start", "--port", "0", "--ready-file", str(ready), *options]
-    with (
-        open(folder / "klamm.log", "wb") as log,
-        subprocess.Popen(command, cwd=folder, stdout=log, stderr=log, start_new_session=True) as process,
-    ):
-        cluster = None
-        try:
-            cluster = Journey(folder, wait_until_ready(process, ready, timeout_s=PATIENCE_S)["bootstrap_servers"])
-            yield cluster
-        finally:
-            process.kill()  # its nodes end with it
-            if cluster is not None:
-                cluster.kill()
+    cluster = Journey(folder, options)
+    try:
+        cluster.start_first()
+        yield cluster
+    finally:
+        cluster.kill()

@@ -48,6 +48,17 @@ def test_to_kafka_and_back(tmp_path, options):
     assert (tmp_path / "klamm-secure/klamm-node.secret").read_text().strip() not in printed
 
 
+@pytest.mark.parametrize("options", ["tls,scram,acl", "plain,acl --brokers 2"])
+def test_klamm_is_killed_and_comes_back_to_its_cluster(tmp_path, options):
+    with journey(tmp_path, "--secure", *options.split(), "--topic", "orders:1") as cluster:
+        for step in ("join", "replicas"):
+            cluster.run("produce", "orders", lines=step)
+            cluster.hand_over("kafka", "--until", step)
+            cluster.start_first()
+        cluster.hand_over("kafka")
+        assert cluster.run("consume", "orders", "--exit").split() == ["join", "replicas"]
+
+
 def test_tokens_stay_valid(tmp_path):
     """The issuer ends with klamm, but Kafka accepts what it has signed."""
     from confluent_kafka import Producer
