@@ -17,7 +17,7 @@ from klamm.client.blocking import Client
 from klamm.client.cluster import BROKER, CONTROLLER, ClusterState, NodeState
 from klamm.handover.folder import BOOTSTRAP, addresses_in, folder_of, forget_old_controllers, node_of, read, write
 from klamm.handover.local_nodes import commands, ensure_running, failure
-from klamm.handover.node_access import admit_nodes, check_access, name_handlers
+from klamm.handover.node_access import admit_nodes, check_access, check_quorum, name_handlers
 from klamm.handover.node_settings import PLACE, Settings, inherited
 from klamm.handover.wishes import KAFKA, Design, NewNode, Wishes
 from klamm.kproto.errors import KafkaError
@@ -111,6 +111,7 @@ def _nodes(placed: Mapping[int, Settings], hosts: Mapping[int, str], wishes: Wis
         settings.setdefault(BOOTSTRAP, ",".join([*new, *result.old_controllers]))
         if not result.obstacles:
             _validate(node_id, settings, wishes, result)
+    check_quorum([node.settings for node in nodes if node.controller_listener], result)
     return nodes
 
 

@@ -5,6 +5,7 @@ Brokers list these without their values, so the values come from this machine an
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
@@ -18,7 +19,7 @@ from klamm.kproto.request import ANONYMOUS
 from klamm.presets.preset import INTERNAL, MECHANISMS, USER, login_settings
 from klamm.presets.secure_folder import stored_secret
 from klamm.server.config.authorizer_settings import CLASS_NAME, SUPER_USERS, is_open_by_default
-from klamm.server.config.listener_settings import SERVER_HANDLER, ListenerSettings
+from klamm.server.config.listener_settings import CLIENT_AUTH, JAAS_CONFIG, SERVER_HANDLER, ListenerSettings
 from klamm.server.config.listeners import CONTROLLER_NAMES, LISTENERS, PLAINTEXT, PROTOCOL_MAP
 from klamm.server.config.profiles import CONTROLLER
 from klamm.server.config.values import split_list
@@ -82,9 +83,8 @@ def _of_preset(shown: Mapping[str, str], needs_super_users: bool, design: Design
 
 def admit_nodes(settings: dict[str, str]) -> None:
     """Make `klamm-node` a super user where nodes log in as that, like `klamm start`."""
-    users = [user.strip() for user in settings.get(SUPER_USERS, "").split(";") if user.strip()]
     if settings.get(CLASS_NAME) and f'username="{NODE_USER}"' in settings.get(_LOGIN, ""):
-        settings[SUPER_USERS] = ";".join(dict.fromkeys([*users, NODE_PRINCIPAL]))
+        settings[SUPER_USERS] = ";".join(dict.fromkeys([*_super_users(settings), NODE_PRINCIPAL]))
 
 
 def name_handlers(settings: dict[str, str]) -> None:
@@ -109,8 +109,7 @@ def check_access(client: Client, settings: Mapping[str, str], wishes: Wishes, de
         )
     between = settings.get("inter.broker.listener.name") or settings.get("security.inter.broker.protocol", PLAINTEXT)
     is_anonymous = PLAINTEXT in (_protocol(settings, name), _protocol(settings, between.upper()))
-    users = [user.strip() for user in settings.get(SUPER_USERS, "").split(";")]
-    if design.obstacles or not settings.get(CLASS_NAME) or not is_anonymous or ANONYMOUS in users:
+    if design.obstacles or not settings.get(CLASS_NAME) or not is_anonymous or ANONYMOUS in _super_users(settings):
         return
     acls = client.run(list_acls([Acl("CLUSTER")]))
     is_allowed = any(
@@ -122,6 +121,33 @@ def check_access(client: Client, settings: Mapping[str, str], wishes: Wishes, de
             f"nodes are {ANONYMOUS} on a PLAINTEXT listener, and the ACLs would refuse them: start the old nodes with "
             f"that user in {SUPER_USERS}, or with TLS or SASL between nodes"
         )
+
+
+def check_quorum(controllers: Sequence[Mapping[str, str]], design: Design) -> None:
+    """Controllers serve only super users until they have the ACLs, for which they must first elect a leader."""
+    for settings in controllers if len(controllers) > 1 and not design.obstacles else ():
+        if not settings.get(CLASS_NAME):
+            continue
+        name, users = split_list(settings[CONTROLLER_NAMES].upper())[0], _super_users(settings)
+        listener = ListenerSettings(settings, name, _protocol(settings, name))
+        login = listener.of(settings.get("sasl.mechanism.controller.protocol", "GSSAPI")).name(JAAS_CONFIG)
+        if listener.protocol == PLAINTEXT or (listener.protocol == "SSL" and listener.get(CLIENT_AUTH) == "none"):
+            user = ANONYMOUS
+        elif found := re.search(r'\busername\s*=\s*"([^"]+)"', settings.get(login, "")):
+            user = f"User:{found[1]}"
+        else:
+            design.note(f"the users of the new controllers must be in {SUPER_USERS}, or they cannot start again")
+            continue
+        if user not in users:
+            also = ", which exempts anonymous clients from ACLs too" if user == ANONYMOUS else ""
+            design.refuse(
+                f"the new controllers could not elect a leader after a restart, as they are {user} to each other: add "
+                f"that to {SUPER_USERS} with --override{also}, or use --controllers 1"
+            )
+
+
+def _super_users(settings: Mapping[str, str]) -> list[str]:
+    return [user.strip() for user in settings.get(SUPER_USERS, "").split(";") if user.strip()]
 
 
 def _protocol(settings: Mapping[str, str], listener: str) -> str:

@@ -18,7 +18,7 @@ from klamm.client.cluster import describe_cluster, describe_quorum
 from klamm.client.operation import FindCoordinator
 from klamm.handover import new_nodes
 from klamm.presets.token_issuer import key_set
-from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
+from klamm.server.config.authorizer_settings import OPEN_BY_DEFAULT, STANDARD_AUTHORIZER
 from klamm.server.config.environment import JAAS_FILE
 from klamm.server.config.unserved import SIGNED_TOKENS
 from klamm.server.security.node_secret import jaas_config
@@ -248,6 +248,14 @@ def test_nodes_that_would_be_refused(tmp_path):
         with Cluster(config=dict(line.split("=", 1) for line in (own + more).splitlines())) as cluster:
             design, _ = designed(cluster.bootstrap_servers, "--command-config=client", "--old-config=old")
         assert len(design.obstacles) == 1 and words in design.obstacles[0]
+
+
+def test_several_controllers_must_be_super_users():
+    with Cluster(config={"authorizer.class.name": STANDARD_AUTHORIZER, OPEN_BY_DEFAULT: "true"}) as cluster:
+        given = (cluster.bootstrap_servers, f"--override={OPEN_BY_DEFAULT}=true", "--brokers=3")
+        one(designed(*given)[0].obstacles, "could not elect a leader after a restart, as they are User:ANONYMOUS")
+        for remedy in ("--controllers=1", "--override=super.users=User:ANONYMOUS"):
+            assert designed(*given, remedy)[0].obstacles == []
 
 
 def test_kafka_checks_tokens_as_klamm_did(tmp_path):

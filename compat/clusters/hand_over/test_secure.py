@@ -40,10 +40,9 @@ def test_to_kafka_and_back(tmp_path, options):
         printed = ""
         for engine in ("kafka", "klamm"):
             printed += cluster.hand_over(engine)
+            cluster.restart()
             check_protection(cluster, engine, "mtls" not in options)
-        cluster.restart()
-        check_protection(cluster, "last", "mtls" not in options)
-        assert cluster.run("consume", "orders", "--exit").split() == ["first", "kafka", "klamm", "last"]
+        assert cluster.run("consume", "orders", "--exit").split() == ["first", "kafka", "klamm"]
     assert "admin-secret" not in printed
     assert (tmp_path / "klamm-secure/klamm-node.secret").read_text().strip() not in printed
 
