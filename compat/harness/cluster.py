@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-import subprocess
 import tempfile
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
@@ -19,6 +18,7 @@ from typing import IO, ClassVar, NamedTuple, Self
 
 from compat.harness.ports import free_port
 from compat.harness.targets import ProcessTarget, answers_api_versions
+from klamm.engine.machine import Process
 
 CONTROLLER_ID_FIRST = 101
 
@@ -72,7 +72,7 @@ class NodeTarget(ProcessTarget):
     def log_dirs(self) -> list[Path]:
         """All log directories, the one with the metadata first."""
 
-    def _spawn(self, command: Sequence[str], log: IO[bytes]) -> subprocess.Popen[bytes]:
+    def _spawn(self, command: Sequence[str], log: IO[bytes]) -> Process:
         inside = ["ip", "netns", "exec", self.place.namespace] if self.place.namespace else []
         return super()._spawn([*inside, *command], log)
 
@@ -80,21 +80,6 @@ class NodeTarget(ProcessTarget):
         if self.is_broker:
             return answers_api_versions(self.port, host=self.place.host)
         return answers_api_versions(self.controller_port, host=self.place.controller_host)
-
-    @property
-    def is_running(self) -> bool:
-        """Whether the process was started and not stopped by us; it may have died."""
-        return self._process is not None
-
-    @property
-    def has_died(self) -> bool:
-        """Whether the process has ended though nobody told it to."""
-        return self._process is not None and self._process.poll() is not None
-
-    def ask_to_stop(self) -> None:
-        """SIGTERM, without waiting: `await_end` waits."""
-        if self._process is not None:
-            self._process.send_signal(signal.SIGTERM)
 
     def pause(self) -> None:
         """SIGSTOP: its connections stay, and nobody answers."""

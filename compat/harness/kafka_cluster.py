@@ -16,12 +16,12 @@ from compat.harness.cluster import CONTROLLER_ID_FIRST, HERE, ClusterTarget, Nod
 from compat.harness.kafka_jars import KAFKA
 from compat.harness.ports import free_port
 from compat.harness.targets import KafkaTarget
+from klamm.engine.process import JVM_OPTIONS as JVM_OPTIONS
 from klamm.kproto.uuids import uuid_text
 
 _ONE_NODE_ONLY = ("controller.quorum.election.timeout.ms", "broker.session.timeout.ms", "broker.heartbeat.interval.ms")
 CLIENT, CONTROLLER = "PLAINTEXT", "CONTROLLER"
 HEAP: Final = "384m"
-JVM_OPTIONS: Final = ("-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
 
 
 class KafkaNode(NodeTarget, KafkaTarget):

@@ -15,7 +15,7 @@ from compat.harness.access import Access
 from compat.harness.external import ExternalTarget
 from compat.harness.kafka_jars import MissingTool
 from compat.harness.ports import free_port
-from compat.harness.releases import RELEASES, ReleaseTarget
+from compat.harness.releases import RELEASES, ContainerTarget, ReleaseTarget
 from compat.harness.targets import KAFKA_DEFAULTS, KafkaTarget, KlammTarget, Target
 
 NEWEST: Final = "4.4"
@@ -84,9 +84,7 @@ def _kafka(release: str, settings: Mapping[str, str], provider: str) -> OwnedTar
     if provider == "auto":
         provider = "jars" if shutil.which("java") and shutil.which("mvn") else "containers"
     if provider == "containers":
-        from compat.harness.containers import ContainerTarget
-
-        return ContainerTarget(RELEASES[release].version, settings)
+        return ContainerTarget(RELEASES[release], settings)
     if missing := [program for program in ("java", "mvn") if shutil.which(program) is None]:
         raise MissingTool(f"real Kafka from its jars needs {' and '.join(missing)} on the path")
     return KafkaTarget(settings) if release == NEWEST else ReleaseTarget(RELEASES[release], settings)

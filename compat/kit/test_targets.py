@@ -5,8 +5,11 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
+from compat.harness.kafka_jars import MissingTool
 from compat.harness.providers import OwnedTarget, make
 from compat.kit.differential.cases import all_cases
 from compat.kit.pairs import SETTINGS, pair_of
@@ -35,3 +38,9 @@ def test_older_release(name: str, kafka: OwnedTarget) -> None:
                 assert len(ran.left) > 2
     finally:
         older.remove()
+
+
+def test_without_a_container_engine_it_says_so(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path / 'none.sock'}")
+    with pytest.raises(MissingTool, match="no container engine answers"):
+        make("kafka", {}, "containers")

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
 from klamm.control.errors import NotYet
+from klamm.control.inside import per_engine
 from klamm.kproto import metadata_records as m
 from klamm.metadata.image.image import EMPTY, TOPIC_RESOURCE, MetadataImage
 from klamm.runtime.steps import Work, in_parts, waited
@@ -40,15 +41,21 @@ async def restore_metadata(order: Order, baseline: Baseline) -> None:
         if not any([await order.on(node, _restore, baseline.image) for node in order.running]):
             raise NotYet("the cluster has no active controller: most of the controllers must be running")
 
-    await order.until(lambda: order.on_any(_restore_features, baseline.image.features))
+    await order.until(lambda: order.on_any(restore_features, baseline.image.features))
     await order.until(attempt)
 
 
-def _restore_features(inside: Inside, levels: Mapping[str, int]) -> Work[None]:
+@per_engine
+def _feature_levels(inside: Inside) -> Work[Mapping[str, int]]:
+    yield from ()
+    return inside.broker.metadata.image.features
+
+
+def restore_features(inside: Inside, levels: Mapping[str, int]) -> Work[None]:
     """Those that Kafka can lower again."""
     from klamm.metadata.features import KRAFT_VERSION, METADATA_VERSION
 
-    now = inside.broker.metadata.image.features
+    now = yield from _feature_levels(inside)
     changed = {name for name in {*now, *levels} if now.get(name) != levels.get(name)} - {
         METADATA_VERSION,
         KRAFT_VERSION,

@@ -9,6 +9,8 @@ NOT_FOUND: Final = 404
 TIMED_OUT: Final = 408
 CONFLICT: Final = 409
 """The cluster cannot do that in its present state or form."""
+NOT_OFFERED: Final = 501
+"""Its engine is Apache Kafka, which cannot do that."""
 
 
 class ClusterError(RuntimeError):

@@ -16,7 +16,7 @@ from functools import partial
 from typing import Any, Final
 
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
-from klamm.control.inside import Inside
+from klamm.control.inside import Inside, per_engine
 from klamm.control.order import Controlled, Node, Order
 from klamm.faults import rules
 from klamm.faults.items import Item
@@ -238,6 +238,7 @@ class _Undecided:
         return reply
 
 
+@per_engine
 def _install(inside: Inside, active: Sequence[Rule], owner_pid: int) -> Work[bool]:
     """Returns whether the rules are copies."""
     faults, is_child = faults_of(inside.broker), os.getpid() != owner_pid
@@ -266,11 +267,13 @@ def _exchange(inside: Inside, decisions: Sequence[_Decision]) -> Work[list[_Cand
     return [[(rule.id, items) for rule, items in candidates] for candidates, _ in undecided.sent]
 
 
+@per_engine
 def _counts(inside: Inside) -> Work[list[tuple[int, int]]]:
     yield
     return [(rule.matched, rule.applied) for rule in faults_of(inside.broker).rules]
 
 
+@per_engine
 def _look(inside: Inside, rule_ids: Sequence[int]) -> Work[list[tuple[int, int, list[str], list[str]]]]:
     yield
     faults = faults_of(inside.broker)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
+from klamm.control.inside import per_engine
 from klamm.kproto import apis
 from klamm.server.network.request_counts import is_node
 
@@ -60,6 +61,7 @@ class Fetches:
         self._began_ms.clear()
 
 
+@per_engine
 def watch_fetches(inside: Inside, wait: int, is_on: bool) -> Work[None]:
     """For the wait with that number. Requests cost more meanwhile."""
     fetches = inside.kept(Fetches)
@@ -70,6 +72,7 @@ def watch_fetches(inside: Inside, wait: int, is_on: bool) -> Work[None]:
     yield
 
 
+@per_engine
 def fetched_since(inside: Inside, wait: int, time_ms: int) -> Work[Counter[tuple[str, TopicPartition]]]:
     yield from watch_fetches(inside, wait, True)  # the broker may have started since
     return inside.kept(Fetches).since(time_ms)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
 
 from klamm.client.operation import FindCoordinator
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
-from klamm.control.inside import Inside
+from klamm.control.inside import Inside, per_engine
 from klamm.control.order import Order
 from klamm.control.presence import Presence
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
@@ -108,6 +108,7 @@ def commit(inside: Inside, group_id: str, command: Callable[[GroupShard], Decisi
         raise KafkaError(code)
 
 
+@per_engine
 def expel_members(inside: Inside, group_id: str, client_id: str = "*") -> Work[list[dict[str, str]]]:
     """Returns the members that were removed, once that is committed."""
     rows = remove_members(inside, group_id, client_id)

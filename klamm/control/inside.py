@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from functools import cached_property
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from functools import cached_property, wraps
+from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeVar
 
 from klamm.control.errors import NotYet
 from klamm.runtime.reply import Reply
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from klamm.server.http_services import HttpService
 
 R = TypeVar("R")
+P = ParamSpec("P")
 
 CLIENT_ID: Final = "klamm-node-control"
 """That of a node: no fault rule applies to it."""
@@ -34,6 +35,7 @@ class Inside:
 
     def __init__(self, broker: Broker, services: Mapping[str, HttpService]) -> None:
         self.broker, self.services = broker, services
+        self.clock = broker.clock
         self._kept: dict[Callable[..., Any], Any] = {}
 
     def kept(self, kind: Callable[[Broker], R]) -> R:
@@ -69,6 +71,18 @@ class Inside:
             self._client.close()
 
 
+def per_engine(function: Callable[Concatenate[Inside, P], R]) -> Callable[Concatenate[Inside, P], R]:
+    """For a part of a control that reads klamm's broker. With Kafka, the method of that name in `Outside` does it."""
+
+    @wraps(function)
+    def call(inside: Inside, /, *arguments: P.args, **named: P.kwargs) -> R:
+        if isinstance(inside, Inside):
+            return function(inside, *arguments, **named)
+        return getattr(inside, function.__name__.lstrip("_"))(*arguments, **named)
+
+    return call
+
+
 def coordinators(broker: Broker) -> list[CoordinatorRuntime[Any]]:
     """Those that the broker has started."""
     runtimes: list[CoordinatorRuntime[Any]] = [broker.groups.runtime] if broker.has_groups else []
@@ -79,6 +93,7 @@ def coordinators(broker: Broker) -> list[CoordinatorRuntime[Any]]:
     return runtimes
 
 
+@per_engine
 def check_loaded(inside: Inside) -> Work[None]:
     yield
     if any(runtime.is_loading for runtime in coordinators(inside.broker)):

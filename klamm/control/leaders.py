@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 from klamm.client.operation import TIMEOUT_MS, check
 from klamm.client.routing import NoSuchPartition, send_to_controller
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
-from klamm.control.inside import Inside, check_loaded
+from klamm.control.inside import Inside, check_loaded, per_engine
 from klamm.control.order import Order
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
@@ -15,8 +16,18 @@ from klamm.kproto import errors
 from klamm.kproto.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from klamm.kproto.messages.elect_leaders import ElectLeadersRequest
 from klamm.kproto.request import TopicPartition
-from klamm.metadata.image.partition import PartitionRegistration
 from klamm.runtime.steps import Work
+from klamm.tuples import NamedTuple
+
+
+class Placement(NamedTuple):
+    """Where a partition is."""
+
+    leader: int
+    replicas: Sequence[int]
+    isr: Sequence[int]
+    adding_replicas: Sequence[int]
+    removing_replicas: Sequence[int]
 
 
 async def move(
@@ -44,16 +55,24 @@ async def move(
     return {"leader": replicas[0]}
 
 
-def _check_destination(inside: Inside, to: int | None) -> Work[None]:
+@per_engine
+def _broker_ids(inside: Inside) -> Work[tuple[list[int], list[int]]]:
+    """Those that are running, and all."""
     yield
-    live = inside.broker.metadata.image.cluster.unfenced
+    cluster = inside.broker.metadata.image.cluster
+    return cluster.unfenced, list(cluster.brokers)
+
+
+def _check_destination(inside: Inside, to: int | None) -> Work[None]:
+    live, known = yield from _broker_ids(inside)
     if to is None and len(live) < 2:
         raise ControlError(CONFLICT, "no other broker is running: a cluster with several brokers is needed")
     if to is not None and to not in live:
-        status = CONFLICT if to in inside.broker.metadata.image.cluster.brokers else NOT_FOUND
+        status = CONFLICT if to in known else NOT_FOUND
         raise ControlError(status, f"{to} is not a running broker; these are {', '.join(map(str, live))}")
 
 
+@per_engine
 def _partition_for(inside: Inside, topic: str, key: str) -> Work[TopicPartition]:
     broker = inside.broker
     if topic not in broker.metadata.image.topics.by_name:
@@ -62,18 +81,21 @@ def _partition_for(inside: Inside, topic: str, key: str) -> Work[TopicPartition]
     return topic, (broker.groups if topic == GROUP_METADATA_TOPIC else broker.transactions).partition_for(key)
 
 
-def _registration(inside: Inside, partition: TopicPartition) -> PartitionRegistration:
+@per_engine
+def _placement(inside: Inside, partition: TopicPartition) -> Work[Placement]:
+    yield from ()
     name, index = partition
     topic = inside.broker.metadata.image.topics.by_name.get(name)
     if topic is None or index not in topic.partitions:
         raise ControlError(NOT_FOUND, NoSuchPartition(name, None if topic is None else index).message)
-    return topic.partitions[index]
+    now = topic.partitions[index]
+    return Placement(now.leader, now.replicas, now.isr, now.adding_replicas, now.removing_replicas)
 
 
 def _new_replicas(inside: Inside, partition: TopicPartition, to: int | None) -> Work[list[int]]:
     """With the new leader first, or Kafka's balancing would move it back. One without a replica gets the leader's."""
-    yield
-    now, live = _registration(inside, partition), inside.broker.metadata.image.cluster.unfenced
+    live, _ = yield from _broker_ids(inside)
+    now = yield from _placement(inside, partition)
     if to is None:
         to = next(each for each in (*now.isr, *now.replicas, *live) if each != now.leader and each in live)
     given_up = to if to in now.replicas else now.leader if now.leader >= 0 else now.replicas[0]
@@ -82,7 +104,7 @@ def _new_replicas(inside: Inside, partition: TopicPartition, to: int | None) -> 
 
 def _lead(inside: Inside, partition: TopicPartition, replicas: list[int]) -> Work[None]:
     """The next step towards these replicas. Raises NotYet until the first one leads."""
-    now, (name, index) = _registration(inside, partition), partition
+    now, (name, index) = (yield from _placement(inside, partition)), partition
     request: Any
     if [each for each in now.replicas if each not in now.removing_replicas] != replicas:
         topic = AlterPartitionReassignmentsRequest.ReassignableTopic

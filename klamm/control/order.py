@@ -58,6 +58,9 @@ class Node(Protocol):
 class Controlled:
     """A cluster whose nodes have started, and what its controls keep. Create it in the event loop of the nodes."""
 
+    slowness = 1
+    """The factor for the timeout of a control that is given none."""
+
     def __init__(self, nodes: Iterable[Node], clock: Clock) -> None:
         self.clock = clock
         self.nodes = {node.serving.node_id: node for node in nodes}
@@ -89,6 +92,10 @@ class Controlled:
             self._kept[kind] = kind()
         kept: R = self._kept[kind]
         return kept
+
+    def offered(self, name: str, function: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
+        """What does the control `name` on this cluster; `function` is klamm's. Raises ControlError."""
+        return function
 
     def order(self, timeout_s: float) -> Order:
         return Order(self, timeout_s)

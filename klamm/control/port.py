@@ -14,6 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
+from klamm.control.inside import per_engine
 from klamm.control.records import Record
 from klamm.control.table import CONTROLS, call, describe
 from klamm.http.message import Handler, Request, Response, pipeline
@@ -44,7 +45,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 _ROOT: Final = "/control"
-_ALLOWED: Final = Response(204)
+ALLOWED: Final = Response(204)
 _ADMITTED_MAX: Final = 1000
 
 
@@ -133,7 +134,7 @@ class ControlPort:
             if digest in self._admitted or not self._is_protected:
                 return None
             return _error(ControlError(CONFLICT, "no broker is running that could check who you are"))
-        if verdict != _ALLOWED:
+        if verdict != ALLOWED:
             self._admitted.discard(digest)
             refusal = _error(ControlError(verdict.status, verdict.body.decode().strip().partition(": ")[2]))
             return refusal._replace(headers=verdict.headers)
@@ -192,7 +193,7 @@ def _tls_of(config: BrokerConfig, clock: Clock) -> TlsContext | None:
 
 
 class _Gate(HttpService):
-    """Responds with `_ALLOWED` to administrators."""
+    """Responds with `ALLOWED` to administrators."""
 
     def __init__(self, broker: Broker) -> None:
         self.check: Handler = self.respond
@@ -203,9 +204,10 @@ class _Gate(HttpService):
             self.check = pipeline([access.identify], access.guarded(self))
 
     def respond(self, request: Request) -> Response:
-        return _ALLOWED
+        return ALLOWED
 
 
+@per_engine
 def _verdict(inside: Inside, request: Request) -> Work[Response]:
     verdict: Response = yield from waited(inside.kept(_Gate).check(request))
     return verdict

@@ -9,7 +9,7 @@ from collections import deque
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.control.inside import Inside
+from klamm.control.inside import Inside, per_engine
 from klamm.control.order import Order
 from klamm.kproto.apis import APIS
 from klamm.kproto.errors import KafkaError
@@ -22,6 +22,7 @@ from klamm.server.topic_listing import ImageNames
 from klamm.system import real_time
 
 if TYPE_CHECKING:
+    from klamm.kproto.message_summary import TopicLookup
     from klamm.kproto.request import RequestContext
     from klamm.server.broker import Broker
 
@@ -85,6 +86,22 @@ def _line(row: Row) -> str:
     return f"  {seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}.{ms:03} {row['text']}{repeated}"
 
 
+def failure_row(
+    time_ms: int, api_key: int, version: int, client_id: str | None, node_id: int, result: Message | Exception,
+    names: TopicLookup,
+) -> Row:  # fmt: skip
+    """For a request whose response has errors, or that has failed."""
+    if isinstance(result, Message):
+        found = errors_in(result, names, _ERRORS_MAX + 1)
+        words = [f"{each.name}{each.where and ' for '}{each.where[:100]}" for each in found[:_ERRORS_MAX]]
+        outcome = ", ".join(words + ["and more"] * (len(found) > _ERRORS_MAX))
+    else:
+        outcome = str(result) if isinstance(result, KafkaError) else f"connection closed: {result}"
+    api = APIS[api_key].name
+    text = f"{api} v{version} from {client_id} at node {node_id}: {outcome}"
+    return {"time": time_ms, "node": node_id, "api": api, "client_id": client_id, "text": text}
+
+
 # -- inside a broker --
 
 
@@ -138,18 +155,11 @@ class _Failures:
     def _note(self, context: RequestContext, result: Message | Exception) -> None:
         if is_node(context.client_id) or context.listener_name in self._controllers:
             return
-        if isinstance(result, Message):
-            found = errors_in(result, ImageNames(self._broker), _ERRORS_MAX + 1)
-            words = [f"{each.name}{each.where and ' for '}{each.where[:100]}" for each in found[:_ERRORS_MAX]]
-            outcome = ", ".join(words + ["and more"] * (len(found) > _ERRORS_MAX))
-        else:
-            outcome = str(result) if isinstance(result, KafkaError) else f"connection closed: {result}"
-        api, node_id = APIS[context.api_key].name, self._broker.node_id
-        text = f"{api} v{context.api_version} from {context.client_id} at node {node_id}: {outcome}"
-        row = {"time": self._broker.clock.time_ms(), "node": node_id, "api": api, "client_id": context.client_id}
-        self.rows.append({**row, "text": text})
+        header = context.api_key, context.api_version, context.client_id, self._broker.node_id
+        self.rows.append(failure_row(self._broker.clock.time_ms(), *header, result, ImageNames(self._broker)))
 
 
+@per_engine
 def _watch(inside: Inside) -> Work[None]:
     inside.broker.request_counts.watch = inside.kept(_Failures).watch
     logging.getLogger("klamm").addHandler(_WARNINGS)
@@ -157,6 +167,7 @@ def _watch(inside: Inside) -> Work[None]:
     yield
 
 
+@per_engine
 def _forget(inside: Inside) -> Work[None]:
     failures = inside.kept(_Failures)
     failures.rows.clear()
@@ -164,6 +175,7 @@ def _forget(inside: Inside) -> Work[None]:
     yield
 
 
+@per_engine
 def _seen(inside: Inside, since_ms: int) -> Work[dict[str, list[Row]]]:
     yield
     failures, others = inside.kept(_Failures), _WARNINGS.loops - {threading.get_ident()}

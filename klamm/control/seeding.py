@@ -12,7 +12,7 @@ from klamm.client import offsets
 from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import partitions_of
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
-from klamm.control.inside import Inside
+from klamm.control.inside import Inside, per_engine
 from klamm.control.order import Order
 from klamm.control.topics import Deleted, NewTopic, create
 from klamm.http.message import Request
@@ -75,6 +75,7 @@ def _partition_count(inside: Inside, name: str) -> Work[int]:
     return len((yield from inside.run(partitions_of([name]))))
 
 
+@per_engine
 def _may_grow(inside: Inside, own_nodes: list[int]) -> Work[bool]:
     """Whether the cluster has controllers that were started elsewhere: then other brokers may be starting, too."""
     yield
@@ -103,7 +104,7 @@ def _produce(inside: Inside, name: str, declared: Sequence[NewRecord | dict[str,
     for record in records:
         if record.partition is not None and (name, record.partition) not in partitions:
             raise ControlError(BAD_ARGUMENT, f"a record of {name} is for partition {record.partition}, which it lacks")
-    results = yield from inside.run(Producer(name, 0).produce(records, inside.broker.clock.time_ms()))
+    results = yield from inside.run(Producer(name, 0).produce(records, inside.clock.time_ms()))
     for number, result in enumerate(results, 1):
         if isinstance(result, KafkaError):
             raise ControlError(BAD_ARGUMENT, f"record {number} of {name} is refused: {result}")

@@ -74,9 +74,9 @@ def describe(name: str) -> dict[str, Any]:
 
 async def call(cluster: Controlled, name: str, arguments: Mapping[str, Any]) -> Any:
     """Run a control. An argument that is None is left out. Raises ControlError."""
-    function = function_of(name)
+    function = cluster.offered(name, function_of(name))
     given = {key: value for key, value in arguments.items() if value is not None}
-    timeout_s = duration_ms("timeout", given.pop("timeout", TIMEOUT_S)) / 1000
+    timeout_s = duration_ms("timeout", given.pop("timeout", TIMEOUT_S * cluster.slowness)) / 1000
     given = checked(name, function, given)
     order = cluster.order(timeout_s)
     try:

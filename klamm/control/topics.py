@@ -7,7 +7,7 @@ from typing import Any
 
 from klamm.client import configs, offsets, topics
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
-from klamm.control.inside import Inside
+from klamm.control.inside import Inside, per_engine
 from klamm.control.order import Order
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -76,6 +76,7 @@ def _create(inside: Inside, new: NewTopic, validate_only: bool = False) -> Work[
     return inside.run(creation)
 
 
+@per_engine
 def _is_automatic(inside: Inside, name: str) -> Work[bool]:
     yield
     broker = inside.broker
@@ -86,8 +87,8 @@ def _is_automatic(inside: Inside, name: str) -> Work[bool]:
 
 def _replace(inside: Inside, new: NewTopic) -> Work[bool]:
     """Make the topic the wanted one, unless it has records. It keeps its id if possible, as clients know that."""
-    known = inside.broker.metadata.image.topics.by_name[new.name].partitions
-    ends = yield from inside.run(offsets.list_offsets([(new.name, index) for index in known], offsets.LATEST))
+    known = (yield from inside.run(topics.list_topics([new.name])))[0].partitions
+    ends = yield from inside.run(offsets.list_offsets([(new.name, row.index) for row in known], offsets.LATEST))
     if any(end.offset for end in ends.values()):
         return False
     count, factor = yield from _create(inside, new._replace(name="klamm.validated-only"), validate_only=True)

@@ -8,11 +8,11 @@ from collections.abc import Awaitable, Iterable, Mapping
 from typing import Any, Final
 
 from klamm.client import groups, offsets
-from klamm.client.routing import NoSuchPartition, partitions_of
+from klamm.client.routing import NoSuchPartition, find_topic, partitions_of
 from klamm.control.errors import BAD_ARGUMENT, ClusterError, ControlError, NotYet
 from klamm.control.fetches import fetched_since, watch_fetches
 from klamm.control.groups import check_stable, epoch_of, group_of, on_coordinator
-from klamm.control.inside import Inside
+from klamm.control.inside import Inside, per_engine
 from klamm.control.order import Order
 from klamm.control.presence import Presence
 from klamm.control.records import committed_reader, count_records
@@ -67,7 +67,15 @@ def _names(partitions: Iterable[TopicPartition]) -> str:
     return ", ".join(names[:10]) + (f" and {len(names) - 10} more" if len(names) > 10 else "")
 
 
-def _subscribed(inside: Inside, group_id: str) -> set[TopicPartition]:
+@per_engine
+def _group_type(inside: Inside, group_id: str) -> Work[str]:
+    yield from ()
+    return group_of(inside, group_id).type_name
+
+
+@per_engine
+def _subscribed(inside: Inside, group_id: str) -> Work[set[TopicPartition]]:
+    yield from ()
     group, topics = group_of(inside, group_id), inside.broker.metadata.image.topics.by_name
     if group.is_empty or getattr(group, "subscribed_topics", ()) is None:  # classic members need not be consumers
         return set()
@@ -116,6 +124,7 @@ async def _not_fetched(order: Order, group_id: str, stable: _Stable) -> set[Topi
     return {key[1] for key in stable.unplaced if fetched[key] < max(readers[key], 1)}
 
 
+@per_engine
 def _shared(inside: Inside, group_id: str) -> Work[list[TopicPartition]]:
     """The partitions of a share group whose first offset this broker has chosen."""
     yield
@@ -125,13 +134,14 @@ def _shared(inside: Inside, group_id: str) -> Work[list[TopicPartition]]:
 
 
 def _stable(inside: Inside, group_id: str, count: int | None) -> Work[_Stable]:
-    described = yield from inside.run(groups.describe_group(group_id, [group_of(inside, group_id).type_name]))
-    group, members = group_of(inside, group_id), described.members
+    kind = yield from _group_type(inside, group_id)
+    described = yield from inside.run(groups.describe_group(group_id, [kind]))
+    members = described.members
     shown = {
         "group": group_id,
         "type": described.type,
         "state": described.state,
-        "epoch": epoch_of(group),
+        "epoch": _epoch(inside, described),
         "members": [
             {"member_id": each.member_id, "client_id": each.client_id, "partitions": _by_topic(each.partitions)}
             for each in members
@@ -143,19 +153,35 @@ def _stable(inside: Inside, group_id: str, count: int | None) -> Work[_Stable]:
     if not members:
         return _Stable(shown, 0, set())
     try:
-        check_stable(group)
+        _check_assigned(inside, described)
     except NotYet as missing:
         raise NotYet(missing.reason, shown) from None
     held = {(each.client_id, partition) for each in members for partition in each.partitions}
-    if described.state != "Stable" or (free := _subscribed(inside, group_id) - {key[1] for key in held}):
+    free = (yield from _subscribed(inside, group_id)) - {key[1] for key in held}
+    if described.state != "Stable" or free:
         what = "its partitions" if described.state != "Stable" else _names(free)
         raise NotYet(f"group {group_id} has not assigned {what}", shown)
     committed = yield from inside.run(groups.committed_offsets(group_id, described.type))
     ranges = yield from inside.run(offsets.log_ranges(committed.keys() & {key[1] for key in held}))
     placed = {one for one, (start, end) in ranges.items() if start <= committed[one].offset <= end}
     unplaced = {key for key in held if key[1] not in placed}
+    return _Stable(shown, _changed_ms(inside, group_id), unplaced)
+
+
+@per_engine
+def _epoch(inside: Inside, group: groups.Group) -> int:
+    return epoch_of(group_of(inside, group.group_id))
+
+
+@per_engine
+def _check_assigned(inside: Inside, group: groups.Group) -> None:
+    check_stable(group_of(inside, group.group_id))
+
+
+@per_engine
+def _changed_ms(inside: Inside, group_id: str) -> int:
     events = inside.broker.groups.events.after(0, group_id)
-    return _Stable(shown, events[-1].time_ms if events else 0, unplaced)
+    return events[-1].time_ms if events else 0
 
 
 def _by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
@@ -165,6 +191,7 @@ def _by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
     return topics
 
 
+@per_engine
 def _readers(inside: Inside, keys: set[tuple[str, TopicPartition]]) -> Work[Counter[tuple[str, TopicPartition]]]:
     """How many connected members of this broker's groups have these client ids and partitions."""
     readers, clients = Counter[tuple[str, TopicPartition]](), {key[0] for key in keys}
@@ -181,9 +208,9 @@ def _readers(inside: Inside, keys: set[tuple[str, TopicPartition]]) -> Work[Coun
 
 def _lag(inside: Inside, group_id: str, allowed: int, topic: str | None) -> Work[dict[str, Any]]:
     """Counts records, as offsets also count the markers of transactions, and aborted and compacted records."""
-    kind = group_of(inside, group_id).type_name
+    kind = yield from _group_type(inside, group_id)
     committed = yield from inside.run(groups.committed_offsets(group_id, kind))
-    partitions = committed.keys() | _subscribed(inside, group_id)
+    partitions = committed.keys() | (yield from _subscribed(inside, group_id))
     if topic is not None:
         partitions = set((yield from _partitions(inside, topic)))
     if not partitions:
@@ -237,7 +264,7 @@ async def _wait_for_records(order: Order, topic: str, count: int) -> dict[str, A
 
 def _count(inside: Inside, topic: str, before: _Counted) -> Work[_Counted]:
     partitions = yield from _partitions(inside, topic)
-    topic_id = inside.broker.metadata.image.topics.by_name[topic].topic_id
+    topic_id = (yield from inside.run(find_topic(topic))).topic_id
     if topic_id != before.topic_id:
         before = _Counted()
     reader = yield from inside.run(committed_reader({one: before.positions.get(one, 0) for one in partitions}))

@@ -48,7 +48,7 @@ class Installation:
         version = releases.version_of(release)
         java = java_for(version)
         try:
-            jars = resolved(f"kafka-server-{version}", releases.pom_of(version))
+            jars = server_jars(version)
         except (RuntimeError, OSError) as error:
             raise ValueError(f"cannot get the jars of Kafka {version}: {error}") from None
         return cls(version, tuple(jars), java)
@@ -63,6 +63,11 @@ class Installation:
             options = [*options, f"-D{name}={log4j.absolute().as_uri()}"]
         classpath = os.pathsep.join(map(str, self.jars))
         return [self.program, f"-Xmx{heap}", *options, "-cp", classpath, main_class, *arguments]
+
+
+def server_jars(version: str) -> list[Path]:
+    """From the cache. Raises RuntimeError if they are not there and Maven fails."""
+    return resolved(f"kafka-server-{version}", releases.pom_of(version))
 
 
 def log4j_settings(target: str, level: str, release: str = KAFKA_VERSION, **levels: str) -> str:

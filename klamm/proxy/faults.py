@@ -45,19 +45,30 @@ class Faults:
         self.rules = RuleSet(given, entropy, names)
         self._entropy = entropy
         self._held: list[tuple[Rule, Lane, Held]] = []
-        self._node_ids: dict[Address, int] = {}
+        self._delayed: dict[Held, tuple[Rule, Lane]] = {}
+        self.node_ids: dict[Address, int] = {}
+
+    def replace(self, given: Sequence[Rule]) -> None:
+        """Apply these rules from now on. What the others hold or delay is released."""
+        self.rules.replace(given)
+        waiting = [*self._held, *((rule, lane, held) for held, (rule, lane) in self._delayed.items())]
+        self._held = [entry for entry in self._held if entry[0] in given]
+        for rule, lane, held in waiting:
+            if rule not in given:
+                held.bytes_per_s = 0
+                lane.ready(held)
 
     def learn(self, response: Message) -> None:
         """Remember the ids of the nodes in a response with addresses."""
         for endpoint in endpoints(response):
             if (node_id := getattr(endpoint, "node_id", getattr(endpoint, "broker_id", -1))) >= 0:
-                self._node_ids[endpoint.host, endpoint.port] = node_id
+                self.node_ids[endpoint.host, endpoint.port] = node_id
 
     def select(self, connection_id: int, to: Address, exchange: Exchange) -> None:
         """Set the rule that applies to an exchange, and what the server gets of its request."""
         if exchange.is_token:
             return
-        match = self.rules.match(connection_id, exchange, self._node_ids.get(to, -1))
+        match = self.rules.match(connection_id, exchange, self.node_ids.get(to, -1))
         changed = match.request if match.is_repaired else None
         if applied := decide(match.candidates):
             exchange.rule, exchange.fault = applied[0].rule, "; ".join(each.rule.name for each in applied)
@@ -142,12 +153,22 @@ class Faults:
     def _send(self, rule: Rule, lane: Lane, held: Held, chunks: Chunks) -> None:
         effect = effect_on(rule, chunks, self._entropy)
         held.data, held.bytes_per_s, held.close_after = effect.chunks, effect.bytes_per_s, effect.closes_connection
+        if effect.delay_ms or effect.bytes_per_s:
+            self._note_delay(rule, lane, held)
         if effect.is_held:
             self._held.append((rule, lane, held))
         elif effect.delay_ms:
             lane.ready_after(held, effect.delay_ms)
         else:
             lane.ready(held)
+
+    def _note_delay(self, rule: Rule, lane: Lane, held: Held) -> None:
+        while self._delayed:  # forget the oldest ones that have been sent
+            oldest, (_, its_lane) = next(iter(self._delayed.items()))
+            if not (its_lane.is_closed or (oldest.is_ready and not oldest.bytes_per_s)):
+                break
+            del self._delayed[oldest]
+        self._delayed[held] = rule, lane
 
     def release(self, name: str | None = None) -> int:
         """Send what `hold` rules hold back, all or those with this name. Returns how many there were."""

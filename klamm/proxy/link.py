@@ -315,7 +315,7 @@ class Link:
         if self._host.faults is not None:
             self._host.faults.learn(response.message)
         addresses: list[Address] = [(endpoint.host, endpoint.port) for endpoint in endpoints(response.message)]
-        if not addresses:
+        if all(self._host.local_address(self, address) == address for address in addresses):
             self._send_response(exchange, chunks)
         elif all(self._host.local_address(self, address) for address in addresses):
             self._send_response(exchange, (self._with_local_addresses(data, response),))

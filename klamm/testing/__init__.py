@@ -18,8 +18,10 @@ __all__ = ["Cluster", "ClusterError", "ClusterNode", "ControlError", "Fault"]
 
 prefers_child = False
 """Whether a cluster without the argument `process` runs in a child process. The pytest plugin sets it."""
+engine_choice: dict[str, str] = {}
+"""The arguments `engine`, `provider` and `kafka_home` of a cluster that has none. The pytest plugin sets them."""
 watchers: list[Any] = []
-"""Each cluster calls their methods `started`, `stopping` and, for a fault rule, `added`. The pytest plugin adds one."""
+"""Each cluster calls their methods `started`, `stopping`, `added` and `lacks`. The pytest plugin adds one."""
 
 if TYPE_CHECKING:
     from klamm.testing.cluster import Cluster, ClusterError, ClusterNode, ControlError, Fault

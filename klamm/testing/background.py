@@ -27,10 +27,12 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.control.order import Controlled
+    from klamm.engine.choice import KafkaChoice
     from klamm.launch.spec import ClusterSpec
 
 _real_lock: Final = threading.Lock
 TIMEOUT_S: Final = 30.0
+_KAFKA_TIMEOUT_S: Final = 60.0
 _QUICK: Final[Mapping[str, str]] = {
     # Kafka's timeouts of seconds are for networks; these nodes share a machine.
     "controller.quorum.election.timeout.ms": "60",
@@ -56,9 +58,17 @@ class Background:
 
     _runner: Runner
 
-    def __init__(self, spec: ClusterSpec, *, as_processes: bool) -> None:
-        """Return when all nodes serve. Raises ClusterError."""
-        self._spec, self._as_processes = spec, as_processes
+    def __init__(
+        self,
+        spec: ClusterSpec,
+        *,
+        as_processes: bool,
+        kafka: KafkaChoice | None = None,
+        on_begin: Callable[[Background], None] | None = None,
+    ) -> None:
+        """Return when all nodes serve. Raises ClusterError. From the call of `on_begin` on, it can be stopped."""
+        self._spec, self._as_processes, self._kafka = spec, as_processes, kafka
+        self._timeout_s = TIMEOUT_S if kafka is None else _KAFKA_TIMEOUT_S
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stopping, self._is_stopped = asyncio.Event(), False
         self._is_settled = threading.Event()
@@ -66,6 +76,8 @@ class Background:
         self._thread = threading.Thread(target=self._run, name="klamm-cluster", daemon=True)
         self._thread.start()
         try:
+            if on_begin is not None:
+                on_begin(self)
             if not self._await_start():
                 raise ClusterError(f"the cluster did not start within {TIMEOUT_S:.0f} s")
         except BaseException:
@@ -73,11 +85,11 @@ class Background:
             raise
         if self._error is not None:
             self._thread.join()
-            raise _not_started("the cluster", self._error) from self._error
+            raise _not_started("the cluster", self._error, self._timeout_s) from self._error
         self.preset, self.control_url = self._runner.preset, self._runner.control_url
 
     def _await_start(self) -> bool:
-        return self._is_settled.wait(TIMEOUT_S)
+        return self._is_settled.wait(None if self._kafka else TIMEOUT_S)  # the download of Kafka can take long
 
     def stop(self) -> None:
         self._end(None)
@@ -90,16 +102,17 @@ class Background:
     def start_node(self, node_id: int) -> None:
         """Raises ClusterError."""
         try:
-            self._call(asyncio.wait_for(self._runner.start_node(self._node(node_id)), TIMEOUT_S))
+            self._call(asyncio.wait_for(self._runner.start_node(self._node(node_id)), self._timeout_s))
         except Exception as error:
             self.kill_node(node_id)
             voters = [node for node in self._runner.nodes if "controller" in node.plan.roles]
             running = sum(node.is_ready or node.serving.node_id == node_id for node in voters)
-            raise _not_started(f"node {node_id}", error, has_quorum=2 * running > len(voters)) from error
+            has_quorum = 2 * running > len(voters)
+            raise _not_started(f"node {node_id}", error, self._timeout_s, has_quorum=has_quorum) from error
 
     def stop_node(self, node_id: int) -> None:
         try:
-            self._call(asyncio.wait_for(self._node(node_id).stop(), TIMEOUT_S))
+            self._call(asyncio.wait_for(self._node(node_id).stop(), self._timeout_s))
         except TimeoutError:
             self.kill_node(node_id)
 
@@ -159,8 +172,28 @@ class Background:
             self._is_settled.set()
 
     async def _serve(self, resources: contextlib.ExitStack) -> None:
-        spec, ports = _completed(self._spec, as_processes=self._as_processes), Ports(is_for_test=True)
+        ports = Ports(is_for_test=True)
         resources.callback(ports.release)
+        if self._kafka is None:
+            runner = self._runner = self._own_runner(ports, resources)
+        else:
+            from klamm.engine.runner import KafkaRunner
+
+            runner = self._runner = KafkaRunner(self._spec, self._kafka, ports, self._temporary_directory(resources))
+        try:
+            if await runner.start_unless(self._stopping):
+                ports.nodes_listen()
+                self._is_settled.set()
+                await self._stopping.wait()
+                # Data that is lost anyway needs no new leaders.
+                if not self._spec.memory or (len(runner.nodes) == 1 and self._kafka is None):
+                    with contextlib.suppress(TimeoutError):
+                        await asyncio.wait_for(runner.stop(), TIMEOUT_S)
+        finally:
+            await runner.kill()
+
+    def _own_runner(self, ports: Ports, resources: contextlib.ExitStack) -> Runner:
+        spec = _completed(self._spec, as_processes=self._as_processes)
         if spec.secure is not None:
             spec = spec._replace(secure_dir=self._temporary_directory(resources))
         new_node: Callable[..., NodeRunner] = NodeInProcess
@@ -175,18 +208,7 @@ class Background:
         plan = plan_cluster(spec, environ, ports)
         if not self._as_processes and len(plan.nodes) > 1:  # a test that holds the GIL stops all nodes at once
             new_node = partial(NodeInProcess, clock=RunningClock(SystemClock(asyncio.get_running_loop())))
-        runner = self._runner = Runner(plan, map(new_node, plan.nodes), has_controls=True)
-        try:
-            if await runner.start_unless(self._stopping):
-                ports.nodes_listen()
-                self._is_settled.set()
-                await self._stopping.wait()
-                # Data that is lost anyway needs no new leaders.
-                if not self._spec.memory or len(runner.nodes) == 1:
-                    with contextlib.suppress(TimeoutError):
-                        await asyncio.wait_for(runner.stop(), TIMEOUT_S)
-        finally:
-            await runner.kill()
+        return Runner(plan, map(new_node, plan.nodes), has_controls=True)
 
     def _temporary_directory(self, resources: contextlib.ExitStack) -> str:
         import shutil
@@ -214,11 +236,11 @@ def _completed(spec: ClusterSpec, *, as_processes: bool) -> ClusterSpec:
     return spec
 
 
-def _not_started(what: str, error: BaseException, *, has_quorum: bool = False) -> ClusterError:
+def _not_started(what: str, error: BaseException, timeout_s: float, *, has_quorum: bool = False) -> ClusterError:
     if isinstance(error, TimeoutError):
         reason = "most of the controllers must be running"
         if has_quorum:
             reason = "a killed broker can only register again when broker.session.timeout.ms is over"
-        return ClusterError(f"{what} did not start within {TIMEOUT_S:.0f} s: {reason}")
+        return ClusterError(f"{what} did not start within {timeout_s:.0f} s: {reason}")
     output = f"\n{error.output}" if isinstance(error, NodeEnded) else ""
     return ClusterError(f"{what} did not start: {error_text(error)}{output}")

@@ -11,10 +11,10 @@ import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType, TracebackType
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
 
 from klamm import testing
-from klamm.control.errors import TIMED_OUT
+from klamm.control.errors import NOT_OFFERED, TIMED_OUT
 from klamm.control.errors import ClusterError as ClusterError
 from klamm.control.errors import ControlError as ControlError
 from klamm.kproto import errors
@@ -31,6 +31,7 @@ from klamm.testing.imports import when_imported
 
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
+    from klamm.engine.choice import KafkaChoice
     from klamm.testing.host import Host
 
 _SETTLE_PARTITION_S: Final = 0.05
@@ -68,6 +69,8 @@ class ClusterNode:
     @property
     def pid(self) -> int:
         """The id of its process."""
+        if not self._node.serving.pid:
+            _not_offered("pid is not offered with Kafka in a container: choose the provider jars")
         return self._node.serving.pid
 
     @property
@@ -131,6 +134,8 @@ class Cluster(Controls):
     `faults`: rules such as "api=Produce,nth=2,do=error,error=NOT_ENOUGH_REPLICAS". `control`: the same for a port
     with the controls, for other processes. `topics`, `seed`: what exists from the start, as in ["orders:6"].
     `http_origins`, `http_hosts`: other web sites that may use the services, and further host names of these.
+    `engine`: "klamm", or Apache Kafka as "kafka" or "kafka-4.1". That comes from the `provider` "containers" or
+    "jars", or from the installation in `kafka_home`. By default all three are those of pytest's options.
 
     Raises ValueError for invalid arguments, and ClusterError if a node does not start.
     """
@@ -160,8 +165,12 @@ class Cluster(Controls):
         control: int | str | bool = False,
         topics: Sequence[str] | Mapping[str, int] = (),
         seed: str | os.PathLike[str] | None = None,
+        engine: str | None = None,
+        provider: str | None = None,
+        kafka_home: str | os.PathLike[str] | None = None,
     ) -> None:
         fake_files.prepare()
+        self._kafka = kafka_of(engine, provider, kafka_home)
         services = {"registry": registry, "rest": rest, "metrics": metrics, "console": console, "http": http}
         ports: dict[str, Any] = {name: 0 if given is True else given for name, given in services.items()}
         self._spec = ClusterSpec(
@@ -199,6 +208,8 @@ class Cluster(Controls):
 
     def _needs_host(self) -> bool:
         """Whether the cluster runs in a child process. Raises ClusterError if it must, and may not."""
+        if self._kafka is not None:  # the child ends Kafka when this process is killed
+            return True
         patched = _patched_by_greenlets()
         if self._process is None:
             is_crowded = SYSTEM.highest_descriptor_limit() < _SHARED_DESCRIPTORS_MIN
@@ -220,6 +231,11 @@ class Cluster(Controls):
         if self._background is None:
             raise ClusterError("the cluster is not running: use it in a `with` block, or call start() first")
         return self._background
+
+    @property
+    def engine(self) -> str:
+        """ "klamm" or "kafka"."""
+        return "klamm" if self._kafka is None else "kafka"
 
     @property
     def nodes(self) -> Mapping[int, ClusterNode]:
@@ -286,6 +302,11 @@ class Cluster(Controls):
     def start(self) -> Self:
         """Start all nodes and wait until they serve. Does nothing if the cluster is running."""
         if self._background is None:
+            if self._kafka is not None:
+                from klamm.engine.choice import not_offered
+
+                if reason := not_offered(self._spec):
+                    _not_offered(reason)
             fake_files.prepare()
             when_imported(fake_files.PATCHER_MODULE, fake_files.prepare)
             when_imported("time_machine", real_time.bypass_python)
@@ -295,7 +316,8 @@ class Cluster(Controls):
 
                 runner_class = Host
             with fake_files.paused():
-                background = self._background = runner_class(self._spec, as_processes=bool(self._process))
+                background = runner_class(self._spec, as_processes=bool(self._process), kafka=self._kafka)
+            self._background = background
             self._owner = os.getpid()
             self._nodes = {node_id: ClusterNode(background, node) for node_id, node in background.nodes().items()}
             for watcher in testing.watchers:
@@ -356,6 +378,13 @@ class Cluster(Controls):
         creation = topics.create_topic(
             name, partitions=partitions, replication_factor=replicas, config=settings.items()
         )
+        given = {"partitions": partitions, "replication_factor": replication_factor, "config": settings}
+        if self._kafka is not None and os.getpid() == self._owner:
+            # Only the control's own note tells a topic of this test from one that a client has had created.
+            with contextlib.suppress(ControlError):  # Kafka's error follows
+                self.control("create_topic", topic=name, **given)
+                self._await_everywhere(is_applied, partitions)
+                return
         try:
             with self._client() as client:
                 client.run(creation)
@@ -363,7 +392,6 @@ class Cluster(Controls):
             if error.code != errors.TOPIC_ALREADY_EXISTS or os.getpid() != self._owner:
                 raise
             try:  # a client may have had it created after a reset
-                given = {"partitions": partitions, "replication_factor": replication_factor, "config": settings}
                 self.control("create_topic", topic=name, **given)
             except ControlError as refusal:
                 raise (refusal if refusal.status == TIMED_OUT else error) from None
@@ -395,7 +423,12 @@ class Cluster(Controls):
             raise ClusterError(f"only the process that started the cluster can call {name}; others use control=True")
         # Not for the others: the application under test runs during a wait.
         with _real_files(background) if name == "node" else contextlib.nullcontext():
-            return background.control(name, arguments)
+            try:
+                return background.control(name, arguments)
+            except ControlError as error:
+                if error.status == NOT_OFFERED:
+                    _skip(error.message)
+                raise
 
     def _client(self) -> Client:
         for node in self._brokers:
@@ -414,6 +447,28 @@ class Cluster(Controls):
                 if real_time.monotonic() > deadline:
                     raise ClusterError(f"node {node.node_id} did not apply the change in time")
                 real_time.sleep(_POLL_S)
+
+
+def kafka_of(engine: object, provider: object, home: object) -> KafkaChoice | None:
+    """None for klamm. Raises ValueError."""
+    given = {"engine": engine, "provider": provider, "kafka_home": home}
+    given = {name: value for name, value in given.items() if value is not None}
+    if given in ({}, {"engine": "klamm"}) and (given or not testing.engine_choice):
+        return None
+    from klamm.engine.choice import kafka_choice
+
+    return kafka_choice(given, testing.engine_choice)
+
+
+def _skip(reason: str) -> None:
+    """Under pytest, skip the test."""
+    for watcher in testing.watchers:
+        watcher.lacks(reason)
+
+
+def _not_offered(reason: str) -> NoReturn:
+    _skip(reason)
+    raise ControlError(NOT_OFFERED, reason)
 
 
 def _patched_by_greenlets() -> set[str]:

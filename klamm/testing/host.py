@@ -23,8 +23,9 @@ from klamm.system.calls import SYSTEM
 from klamm.testing.background import TIMEOUT_S, Background, NodeStatus
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
+    from klamm.engine.choice import KafkaChoice
     from klamm.presets.preset import Preset
 
 _ARGUMENTS: Final = ("-P", "-m", "klamm.testing.host")
@@ -37,7 +38,7 @@ _POLL_S: Final = 0.005
 class Host:
     """The methods of `Background`, for one in a child process. Several threads can call them."""
 
-    def __init__(self, spec: ClusterSpec, *, as_processes: bool) -> None:
+    def __init__(self, spec: ClusterSpec, *, as_processes: bool, kafka: KafkaChoice | None = None) -> None:
         """Return when all nodes serve. Raises ClusterError."""
         try:
             self._process = SYSTEM.spawn_python(_ARGUMENTS, os.environ)
@@ -50,7 +51,7 @@ class Host:
         self._writing, self._reading = threading.Lock(), threading.Lock()
         try:
             # Not the class: pickle refuses it if pyfakefs has unloaded its module.
-            started: tuple[Preset | None, str] = self._call("start", tuple(spec), as_processes)
+            started: tuple[Preset | None, str] = self._call("start", tuple(spec), as_processes, kafka and tuple(kafka))
             self.preset, self.control_url = started
             self._nodes: dict[int, NodeStatus] = self._call("nodes")
         except BaseException:
@@ -143,6 +144,14 @@ def _read(pipe: IO[bytes]) -> Any:
     return None
 
 
+def _start(spec: tuple[Any, ...], as_processes: bool, kafka: Any, *, on_begin: Callable[[Background], None]) -> None:
+    if kafka is not None:
+        from klamm.engine.choice import KafkaChoice
+
+        kafka = KafkaChoice(*kafka)
+    Background(ClusterSpec(*spec), as_processes=as_processes, kafka=kafka, on_begin=on_begin)
+
+
 def main() -> None:
     """The child."""
     writing, started = threading.Lock(), list[Background]()
@@ -151,7 +160,7 @@ def main() -> None:
         result: object
         try:
             if method == "start":
-                started.append(Background(ClusterSpec(*arguments[0]), as_processes=arguments[1]))
+                _start(*arguments, on_begin=started.append)
                 result = started[0].preset, started[0].control_url
             else:
                 result = getattr(started[0], method)(*arguments)
@@ -168,7 +177,8 @@ def main() -> None:
                 threading.Thread(target=execute, args=call, daemon=True).start()
         finally:
             for background in started:
-                background.stop()
+                with contextlib.suppress(Exception):  # the parent has got the error of its start
+                    background.stop()
 
 
 if __name__ == "__main__":

@@ -7,6 +7,7 @@ Each pytest-xdist worker has its own clusters, on free ports. klamm is only impo
 from __future__ import annotations
 
 import contextlib
+import os
 import sys
 from collections.abc import Generator, Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder
@@ -22,6 +23,11 @@ if TYPE_CHECKING:
 
 _MARKER: Final = "klamm"
 _SECTION: Final = "what klamm saw"
+_ENGINE_OPTIONS: Final = {
+    "engine": "what runs the clusters without the argument `engine`: klamm, kafka, or a release such as kafka-4.1",
+    "provider": "where Kafka comes from: containers, jars, or auto, the default",
+    "kafka_home": "an installation of Kafka to run",
+}
 _USE_OWN: Final = "use the fixture klamm_cluster"
 
 
@@ -54,12 +60,35 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     text = "run klamm's clusters in a child process, unless they have the argument `process`"
     parser.getgroup("klamm").addoption("--klamm-process", action="store_true", help=text)
     parser.addini("klamm_process", text, type="bool", default=False)
+    for name, text in _ENGINE_OPTIONS.items():
+        parser.getgroup("klamm").addoption(f"--klamm-{name.replace('_', '-')}", metavar=name.upper(), help=text)
+        parser.addini(f"klamm_{name}", text)
+
+
+def _engine_choice(config: pytest.Config) -> dict[str, str]:
+    """Empty for klamm. Raises UsageError."""
+    of_file = {name: value for name in _ENGINE_OPTIONS if (value := config.getini(f"klamm_{name}"))}
+    given = {name: value for name in _ENGINE_OPTIONS if (value := config.getoption(f"klamm_{name}")) is not None}
+    if not of_file and given in ({}, {"engine": "klamm"}):
+        return {}
+    from klamm.engine.choice import kafka_choice, merged
+
+    for names, directory in ((of_file, config.rootpath), (given, config.invocation_params.dir)):
+        if "kafka_home" in names:
+            names["kafka_home"] = str(directory / os.path.expanduser(names["kafka_home"]))
+    try:
+        kafka_choice(given, of_file)
+    except ValueError as error:
+        raise pytest.UsageError(f"klamm: {error}") from None
+    return merged(given, of_file)
 
 
 def pytest_configure(config: pytest.Config) -> None:
     former = testing.prefers_child  # a run can be inside another one
     testing.prefers_child = config.getoption("--klamm-process") or config.getini("klamm_process")
     config.add_cleanup(lambda: setattr(testing, "prefers_child", former))
+    outer_choice, testing.engine_choice = testing.engine_choice, _engine_choice(config)
+    config.add_cleanup(lambda: setattr(testing, "engine_choice", outer_choice))
     config.addinivalue_line("markers", f"{_MARKER}(**arguments): those of klamm.testing.Cluster, for klamm's fixtures")
     watcher = _Watcher(config.pluginmanager)
     config.pluginmanager.register(watcher, "klamm-watcher")
@@ -163,6 +192,19 @@ class _Watcher:
         self._failures: list[str] = []
         self._wider_fixtures = 0
         """How many are being set up. Their rules are for several tests."""
+        self._has_tests = False
+        self.skip_reason = ""
+        """What the current test needed and Kafka does not offer."""
+
+    def lacks(self, reason: str) -> None:
+        """Before the collection there is nothing to skip."""
+        __tracebackhide__ = True
+        if self._has_tests:
+            self.skip_reason = reason
+            pytest.skip(reason, allow_module_level=True)
+
+    def pytest_collectstart(self) -> None:
+        self._has_tests = True
 
     def started(self, cluster: Cluster) -> None:
         self._running[cluster] = 0
@@ -195,7 +237,7 @@ class _Watcher:
                     fault.clear()  # or it would strike the next test
 
     def pytest_runtest_logstart(self) -> None:
-        self._reports, self._faults, self._failures = [], [], []
+        self._reports, self._faults, self._failures, self.skip_reason = [], [], [], ""
         if self._running:
             from klamm.system import real_time
 
@@ -229,7 +271,11 @@ class _Sections:
         self._watcher = watcher
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_makereport(self) -> Generator[None, Any, None]:
+    def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, None]:
         report = (yield).get_result()
+        reason = self._watcher.skip_reason
+        # The skip may have ended another thread, and the test has gone on without the control.
+        if reason and (report.skipped or report.when == "call"):
+            report.outcome, report.longrepr = "skipped", (str(item.path), (item.location[1] or 0) + 1, reason)
         if report.failed and (text := self._watcher.reports()):
             report.sections.append((_SECTION, text))

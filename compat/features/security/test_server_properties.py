@@ -76,7 +76,6 @@ class Kafka(KafkaTarget):
         self._file, self._is_open = write_file(self, files), answers(files)
 
     def _command(self) -> Sequence[str]:
-        (self.directory / "log4j.properties").write_text(self.log4j)
         if not self._is_formatted:
             self._format(self._file)
         return self._java("kafka.Kafka", str(self._file))

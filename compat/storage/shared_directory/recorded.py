@@ -1,6 +1,6 @@
 """Data directories of earlier releases, recorded with all that the broker responded about them.
 
-    python -m compat.shared_directory.recorded kafka-4.3.1                # a set of jars in compat/harness/pom/
+    python -m compat.shared_directory.recorded kafka-4.3.1                # a release of Kafka
     python -m compat.shared_directory.recorded klamm-NAME --klamm DIR     # a checkout of klamm
 
 `tests/data/directories/NAME.tar.xz` has the directory `data` and the reading (`reading.py`).

@@ -1,0 +1,10 @@
+"""These tests use no container engine but one that they have started."""
+
+import pytest
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _no_container_engine(tmp_path_factory):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("DOCKER_HOST", f"unix://{tmp_path_factory.getbasetemp() / 'none.sock'}")
+        yield

@@ -1,0 +1,93 @@
+"""The controls of a cluster of Kafka nodes: which of them it offers, and how it settles."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.client import quotas
+from klamm.control.errors import NOT_OFFERED, ControlError, NotYet
+from klamm.control.order import Controlled, Order
+from klamm.control.report import begin_report
+from klamm.engine.choice import NO_FAULTS_IN_TLS
+from klamm.engine.reset import remember, reset
+
+if TYPE_CHECKING:
+    from klamm.control.inside import Inside
+    from klamm.engine.node import KafkaNode
+    from klamm.runtime.clock import Clock
+    from klamm.runtime.steps import Work
+
+LACKING: Final = {
+    "advance": "its clock is the real one",
+    "snapshot": "its state cannot be put back",
+    "restore": "its state cannot be put back",
+    "compact": "its cleaner takes no orders",
+    "rebalance": "it has no request for that",
+    "events": "it does not show the history of a group",
+}
+"""The controls that Kafka cannot offer, with the reason."""
+_BEGIN_S: Final = 30.0
+_MARK: Final = {quotas.CLIENT_ID: "klamm-node-settle"}
+_RATE: Final = "producer_byte_rate"
+
+
+class KafkaControlled(Controlled):
+    """`is_encrypted`: the proxies cannot read. `began_ms`: the report has nothing from before."""
+
+    slowness = 3
+
+    def __init__(self, nodes: Sequence[KafkaNode], clock: Clock, *, is_encrypted: bool, has_users: bool) -> None:
+        super().__init__(nodes, clock)
+        self.kafka_nodes, self.is_encrypted, self.has_users = nodes, is_encrypted, has_users
+        self.fronts = [node.front for node in nodes if node.front is not None]
+        self.began_ms = 0
+        self.settling = asyncio.Lock()
+        for node in nodes:
+            node.controlled = self
+
+    def offered(self, name: str, function: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
+        if name in LACKING:
+            raise ControlError(NOT_OFFERED, f"{name} is not offered with Kafka: {LACKING[name]}")
+        if name == "fault" and self.is_encrypted:
+            raise ControlError(NOT_OFFERED, NO_FAULTS_IN_TLS)
+        return reset if name == "reset" else function
+
+    def order(self, timeout_s: float) -> Order:
+        return _KafkaOrder(self, timeout_s)
+
+    async def begin(self) -> None:
+        order = self.order(_BEGIN_S)
+        await begin_report(order)
+        await remember(order, has_users=self.has_users)
+        self.began_ms = self.clock.time_ms()
+
+
+class _KafkaOrder(Order):
+    cluster: KafkaControlled
+
+    async def settle(self) -> None:
+        """Kafka does not show how far a broker has applied the metadata, so a quota is set and removed as a mark.
+
+        A broker that shows the second change has done all that the first one and those before it demand.
+        """
+        async with self.cluster.settling:
+            for rate in (float(self.cluster.clock.time_ms()), None):
+                self.waits_for("the cluster has no active controller: most of the controllers must be running")
+                await self.until(partial(self.on_any, _mark, rate))
+                await self.until(partial(self.on_brokers, _check_mark, rate))
+
+    async def require_all_brokers(self) -> None:
+        """No other broker knows the secret of the nodes."""
+
+
+def _mark(inside: Inside, rate: float | None) -> Work[None]:
+    return inside.run(quotas.alter_quotas(_MARK, {_RATE: rate}))
+
+
+def _check_mark(inside: Inside, rate: float | None) -> Work[None]:
+    found = yield from inside.run(quotas.list_quotas(_MARK))
+    if next((values.get(_RATE) for _, values in found), None) != rate:
+        raise NotYet("a broker lacks the latest metadata")

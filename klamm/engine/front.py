@@ -1,0 +1,146 @@
+"""The proxy in front of a Kafka broker. It applies fault rules, and notes what controls cannot ask Kafka."""
+
+from __future__ import annotations
+
+import contextlib
+from collections import Counter, defaultdict, deque
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.control.presence import OF_MEMBERS, MemberKey
+from klamm.control.report import Row, failure_row
+from klamm.faults import rules
+from klamm.faults.items import items_of, items_text
+from klamm.kproto import apis
+from klamm.kproto.errors import ProtocolError
+from klamm.kproto.message_summary import TopicNames, has_errors
+from klamm.proxy.faults import Faults
+from klamm.proxy.proxy import Proxy
+from klamm.runtime.entropy import SystemEntropy
+from klamm.runtime.network import TcpNetwork
+from klamm.server.config.profiles import DEFAULT_HOST
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from klamm.faults.rules import Rule
+    from klamm.kproto.request import TopicPartition
+    from klamm.proxy.addresses import Address
+    from klamm.proxy.exchange import Exchange
+    from klamm.proxy.link import Link
+    from klamm.proxy.watcher import WatchedLink
+    from klamm.runtime.clock import Clock
+
+_KEPT: Final = 500
+_MISSES_MAX: Final = 20
+
+
+class _AdvertisedProxy(Proxy):
+    def local_address(self, link: Link, address: Address) -> Address:
+        """Kafka advertises the proxies."""
+        return address
+
+
+class Front:
+    """A `Watcher`. `names`: those of all brokers. Times are those of the monotonic clock."""
+
+    def __init__(self, node_id: int, port: int, broker_port: int, clock: Clock, names: TopicNames) -> None:
+        self._node_id, self._clock, self._names = node_id, clock, names
+        self._faults = Faults((), SystemEntropy(), names)
+        self._faults.node_ids[DEFAULT_HOST, broker_port] = node_id
+        network = TcpNetwork()
+        network.held_ports = (port,)
+        self.proxy = _AdvertisedProxy(
+            (DEFAULT_HOST, port), (DEFAULT_HOST, broker_port), network=network, clock=clock, watcher=self,
+            faults=self._faults, names=names,
+        )  # fmt: skip
+        self.failures: deque[Row] = deque(maxlen=_KEPT)
+        self.assigned_ms: dict[str, int] = {}
+        """Group -> when one of its members last got its partitions."""
+        self.generations: dict[str, int] = {}
+        self.shared: defaultdict[str, set[TopicPartition]] = defaultdict(set)
+        """Share group -> the partitions that it has fetched."""
+        self._links: dict[int, WatchedLink] = {}
+        self._members: dict[MemberKey, int] = {}
+        """With the connection of their last request, while that is open."""
+        self._fetches: dict[int, tuple[str, list[TopicPartition], float]] = {}
+        """Connection -> the client id, the partitions and the time of its last Fetch, unless that has failed."""
+        self._misses: dict[Rule, tuple[dict[str, None], dict[str, None]]] = {}
+
+    # -- for the controls --
+
+    def replace_rules(self, given: Sequence[Rule]) -> None:
+        self._misses = {rule: self._misses.get(rule, ({}, {})) for rule in given}
+        self._faults.replace(given)
+
+    def look(self, rule_ids: Sequence[int]) -> list[tuple[int, int, list[str], list[str]]]:
+        """For each rule: its hits that lack Kafka's response, and requests of its APIs and others that it missed."""
+        pending = Counter(each.rule for link in self._links.values() for each in link.pending)
+        return [
+            (rule.id, pending[rule] * (rule.side == rules.RESPONSE), list(near), list(others))
+            for rule, (near, others) in self._misses.items()
+            if rule.id in rule_ids
+        ]
+
+    def is_connected(self, member: MemberKey) -> bool:
+        return member in self._members
+
+    def fetched_since(self, time_ms: int) -> Counter[tuple[str, TopicPartition]]:
+        """Client id and partition -> on how many connections it was fetched."""
+        rows = self._fetches.values()
+        return Counter((client, one) for client, partitions, at_ms in rows if at_ms >= time_ms for one in partitions)
+
+    # -- for the proxy --
+
+    def on_open(self, link: WatchedLink) -> None:
+        self._links[link.id] = link
+
+    def on_close(self, link: WatchedLink, closed_by: str) -> None:
+        self._links.pop(link.id, None)
+        self._fetches.pop(link.id, None)
+        self._members = {member: link_id for member, link_id in self._members.items() if link_id != link.id}
+
+    def on_note(self, link: WatchedLink, text: str) -> None:
+        pass
+
+    def on_request(self, link: WatchedLink, exchange: Exchange) -> None:
+        if exchange.api_key in (apis.FETCH, apis.SHARE_FETCH) and (request := exchange.decoded_request()) is not None:
+            # Always, as a later rule needs the partitions of a session that has begun before it.
+            whole = self._faults.rules.sessions.whole(link.id, request)
+            partitions = [(each.topic or "", each.partition or 0) for each in items_of(whole, self._names)]
+            if exchange.api_key == apis.FETCH and (exchange.rule is None or exchange.rule.side == rules.RESPONSE):
+                self._fetches[link.id] = exchange.client_id or "", partitions, exchange.sent_ms
+        for rule, (near, others) in self._misses.items() if exchange.api is not None else ():
+            misses = near if rule.api_keys is None or exchange.api_key in rule.api_keys else others
+            if not rule.matched and len(misses) < _MISSES_MAX:
+                body = exchange.decoded_request() if misses is near and rule.needs_body else None
+                items = "" if body is None else items_text(items_of(body, self._names))
+                header = f"{exchange.name} v{exchange.version} from {exchange.client_id} at node {self._node_id}"
+                misses[f"{header}{items and ': '}{items}"] = None
+
+    def on_response(self, link: WatchedLink, exchange: Exchange, took_ms: float) -> None:
+        if exchange.api is None:
+            return
+        with contextlib.suppress(ProtocolError):
+            response = exchange.response()
+            if has_errors(response):
+                self._note_failure(link, exchange, response)
+            elif exchange.api_key in OF_MEMBERS:
+                self._note_member(link, exchange.api_key, exchange.request(), response)
+            elif exchange.api_key == apis.SHARE_FETCH:
+                request: Any = exchange.request()
+                items = items_of(self._faults.rules.sessions.whole(link.id, request), self._names)
+                self.shared[request.group_id].update((each.topic or "", each.partition or 0) for each in items)
+
+    def _note_failure(self, link: WatchedLink, exchange: Exchange, response: Any) -> None:
+        if exchange.api_key == apis.FETCH:
+            self._fetches.pop(link.id, None)
+        if exchange.own_response is None:
+            header = exchange.api_key, exchange.version, exchange.client_id, self._node_id
+            self.failures.append(failure_row(self._clock.time_ms(), *header, response, self._names))
+
+    def _note_member(self, link: WatchedLink, api_key: int, request: Any, response: Any) -> None:
+        self._members[request.group_id, getattr(response, "member_id", None) or request.member_id] = link.id
+        if api_key == apis.JOIN_GROUP:
+            self.generations[request.group_id] = response.generation_id
+        if any(getattr(response, name, None) is not None for name in ("assignment", "active_tasks")):
+            self.assigned_ms[request.group_id] = int(self._clock.monotonic_ms())

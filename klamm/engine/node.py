@@ -1,0 +1,167 @@
+"""A node of Kafka with its proxy, as a `NodeRunner`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+import socket
+from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from klamm.engine.front import Front
+from klamm.engine.installation import log4j_settings
+from klamm.engine.outside import Outside
+from klamm.engine.process import JVM_OPTIONS, KafkaProcess, answers_api_versions
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.launch.node import Serving
+from klamm.launch.runner import NodeEnded
+from klamm.server.config.profiles import DEFAULT_HOST
+
+if TYPE_CHECKING:
+    from klamm.control.report import Row
+    from klamm.engine.controlled import KafkaControlled
+    from klamm.engine.machine import Machine
+    from klamm.engine.plan import KafkaPlan
+    from klamm.kproto.message_summary import TopicNames
+    from klamm.runtime.clock import Clock
+
+R = TypeVar("R")
+
+_POLL_S: Final = 0.02
+_WATCH_S: Final = 0.5
+_WARNING: Final = re.compile(
+    r"^\[(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3})\] (?:WARN|ERROR|FATAL) (.*)((?:\n[\w.$]+: .*)?)", re.M
+)
+"""With the first line of its exception."""
+_WARNINGS_BYTES: Final = 200_000
+
+
+async def in_thread(function: Callable[[], R]) -> R:
+    """A cancelled call waits for its thread, so that this starts nothing after the cluster's end."""
+    running = asyncio.ensure_future(asyncio.to_thread(function))
+    try:
+        return await asyncio.shield(running)
+    finally:
+        await asyncio.gather(running, return_exceptions=True)
+
+
+class _Process(KafkaProcess):
+    def __init__(self, planned: KafkaPlan, machine: Machine) -> None:
+        super().__init__(planned.directory)
+        self._planned, self._machine = planned, machine
+        self.name = f"node {planned.local.node_id} of Kafka {machine.installation.release}"
+        self.properties, self.cluster_id = dict(planned.plan.overrides), planned.cluster_id
+        self.log4j = log4j_settings("SYSTEM_OUT", "warn", machine.installation.release)
+        self._jvm_options = (*JVM_OPTIONS, "-Duser.timezone=UTC")
+        self._is_formatted = planned.format_arguments is None
+        if url := self.properties.get("sasl.oauthbearer.jwks.endpoint.url"):
+            self.allow_key_set(url)
+
+    @property
+    def machine(self) -> Machine:
+        return self._machine
+
+    def _format_arguments(self) -> Sequence[str]:
+        return self._planned.format_arguments or ()
+
+    def _is_ready(self) -> bool:
+        local, port = self._planned.local, self._planned.client_port
+        if not all(answers_api_versions(each, 1.0) for each in (local.port, local.controller_port) if each):
+            return False
+        if port:
+            try:  # it may have TLS
+                socket.create_connection((DEFAULT_HOST, port), 1.0).close()
+            except OSError:
+                return False
+        return True
+
+
+class KafkaNode:
+    """Set `machine` before its start. `front`: None for a controller; clients reach it once the node `is_open`."""
+
+    machine: Machine
+    controlled: KafkaControlled
+
+    def __init__(self, planned: KafkaPlan, clock: Clock, names: TopicNames) -> None:
+        self.planned, self.plan, self.is_ready, self.is_open = planned, planned.plan, False, False
+        local, port = planned.local, planned.proxy_port
+        self.front = Front(local.node_id, port, planned.client_port, clock, names) if port else None
+        address = f"{DEFAULT_HOST}:{port}" if port else local.address
+        self.serving = Serving(local.node_id, 0, address, local.roles, planned.cluster_id, {})
+        self.ended: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        self._process: _Process | None = None
+        self._watching: asyncio.Task[None] | None = None
+
+    async def start(self) -> None:
+        """Raises NodeEnded."""
+        process = self._process = self._process or _Process(self.planned, self.machine)
+        if self.ended.done():
+            self.ended = asyncio.get_running_loop().create_future()
+        try:
+            await in_thread(process.launch)
+            while not await in_thread(process.check_start):
+                await asyncio.sleep(_POLL_S)
+        except RuntimeError as error:
+            raise NodeEnded(str(error)) from None
+        self.serving, self.is_ready = self.serving._replace(pid=process.pid), True
+        self._watching = asyncio.ensure_future(self._watch(process))
+        if self.is_open:
+            await self.open()
+
+    async def open(self) -> None:
+        """Let clients in."""
+        self.is_open = True
+        if self.front is not None:
+            await self.front.proxy.start()
+
+    async def _watch(self, process: _Process) -> None:
+        while not await asyncio.to_thread(lambda: process.has_died):
+            await asyncio.sleep(_WATCH_S)
+        self._watching = None
+        await self.kill()
+
+    async def call(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
+        if not self.is_ready:
+            raise KafkaError(errors.BROKER_NOT_AVAILABLE, f"node {self.serving.node_id} is not running")
+        return await Outside(self).execute(function, arguments)
+
+    async def leave(self) -> None:
+        """Kafka hands over its partitions only when it stops."""
+
+    async def stop(self) -> None:
+        if (process := self._process) is not None and process.is_running:
+            self._end_watch()
+            await in_thread(process.ask_to_stop)
+            while process.is_running and not await in_thread(lambda: process.has_died):
+                await asyncio.sleep(_POLL_S)
+        await self.kill()
+
+    async def kill(self) -> None:
+        self._end_watch()
+        if self._process is not None:
+            with contextlib.suppress(RuntimeError):  # its container is gone
+                await in_thread(self._process.kill)
+        if self.front is not None:
+            await self.front.proxy.stop()
+        if not self.ended.done():
+            self.ended.set_result("")
+
+    def _end_watch(self) -> None:
+        self.is_ready = False
+        if self._watching is not None:
+            self._watching.cancel()
+
+    def warnings(self) -> list[Row]:
+        """The last ones in its log, also if it is not running."""
+        node_id, text = self.serving.node_id, self._process.log_tail(_WARNINGS_BYTES) if self._process else ""
+        return [
+            {
+                "id": (node_id, found.start(), found[1]),
+                "time": round(datetime.fromisoformat(found[1]).replace(tzinfo=UTC).timestamp() * 1000),
+                "text": f"Kafka node {node_id}: {' '.join((found[2] + found[3]).split())[:500]}",
+            }
+            for found in _WARNING.finditer(text)
+        ]

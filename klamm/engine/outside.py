@@ -1,0 +1,300 @@
+"""What stands for `klamm.control.inside.Inside` with Kafka: requests to a broker, and the notes of the proxies.
+
+The parts of controls that use only operations of `klamm.client` run as they are. Each part that is marked `per_engine`
+has a method of its name here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from fnmatch import fnmatchcase
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from klamm.client import groups, topics
+from klamm.client.blocking import Client
+from klamm.client.operation import ANY_BROKER, FindLeaders, Operation, Send
+from klamm.client.routing import NoSuchPartition, find_topic, send_to_coordinator
+from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
+from klamm.control.inside import CLIENT_ID
+from klamm.control.leaders import Placement
+from klamm.coordinators.groups import GROUP_METADATA_TOPIC
+from klamm.coordinators.runtime.partitioner import partition_for
+from klamm.kproto import errors
+from klamm.kproto.catalog import message_class
+from klamm.kproto.consumer_protocol import ConsumerProtocolSubscription
+from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.messages.api_versions import ApiVersionsRequest
+from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
+from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
+from klamm.kproto.messages.leave_group import LeaveGroupRequest
+from klamm.kproto.messages.metadata import MetadataRequest
+from klamm.kproto.request import TopicPartition
+from klamm.server.security.node_secret import node_login, secret_from
+from klamm.system import real_time
+
+if TYPE_CHECKING:
+    from klamm.control.report import Row
+    from klamm.engine.front import Front
+    from klamm.engine.node import KafkaNode
+    from klamm.faults.rules import Rule
+    from klamm.http.message import Request, Response
+    from klamm.runtime.steps import Work
+
+R = TypeVar("R")
+
+_REQUEST_S: Final = 10.0
+_RETRY_S: Final = 2.0
+"""Controls repeat their attempts themselves."""
+_UNSEEN_FETCH_S: Final = 1.0
+"""With TLS no request can be read: a member is taken to have fetched so long after its group was found stable."""
+_LEAVE_EPOCH: Final = -1
+_FIND_ONE_KEY: Final = 3
+
+
+def ask(request: Any, destination: int = ANY_BROKER, newest: int | None = None) -> Operation[Any]:
+    return (yield Send(destination, request, newest))
+
+
+class Outside:
+    """One call of a part of a control, with its own connections. Operations run on threads, all else in the loop."""
+
+    services: Mapping[str, Any] = {}
+
+    def __init__(self, node: KafkaNode) -> None:
+        self._node, self._cluster, self.clock = node, node.controlled, node.controlled.clock
+        self.node_id = node.serving.node_id
+        self._client: Client | None = None
+
+    @property
+    def _front(self) -> Front:
+        assert self._node.front is not None
+        return self._node.front
+
+    async def execute(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
+        work, result, running = function(self, *arguments), None, None
+        try:
+            while True:
+                try:
+                    step = work.throw(result) if isinstance(result, Exception) else work.send(result)
+                except StopIteration as done:
+                    return done.value
+                if step is None:
+                    result = None
+                    continue
+                running = asyncio.ensure_future(asyncio.to_thread(step))
+                await asyncio.wait([running])
+                result = running.exception() or running.result()
+        finally:
+            if running is None or running.done():
+                self._close()
+            else:
+                running.add_done_callback(lambda ended: self._close(ended.cancelled() or ended.exception()))
+
+    def _close(self, _: object = None) -> None:
+        if self._client is not None:
+            self._client.close()
+
+    def run(self, operation: Operation[R]) -> Work[R]:
+        """The result of an operation, with all rights. Raises KafkaError."""
+        result: R = yield lambda: self._run(operation)
+        return result
+
+    def _run(self, operation: Operation[R]) -> R:
+        try:
+            return self._connected().run(operation)
+        except ProtocolError as error:
+            raise KafkaError(errors.INVALID_REQUEST, str(error)) from None
+
+    def _connected(self) -> Client:
+        """Raises ControlError if another cluster has the node's address."""
+        if self._client is None:
+            plan = self._node.plan
+            login = node_login(secret_from(plan.environ))
+            with contextlib.ExitStack() as on_error:
+                client = Client(
+                    [plan.address_for_nodes], real_time, timeout_s=_REQUEST_S, client_id=CLIENT_ID, login=login
+                )
+                on_error.enter_context(client)
+                if (other := client.metadata().cluster_id) != self._node.serving.cluster_id:
+                    message = f"{plan.address_for_nodes} belongs to another cluster, {other}; it was not changed"
+                    raise ControlError(CONFLICT, message)
+                on_error.pop_all()
+            self._client, client.retry_s = client, _RETRY_S
+        return self._client
+
+    # -- topics and leaders --
+
+    def is_automatic(self, name: str) -> Work[bool]:
+        """Kafka does not show it. A topic that a client has had created has no settings of its own."""
+        found = yield from self.run(topics.list_topics([name]))
+        yield from self.run(topics.add_config(found))
+        return not found[0].config
+
+    def may_grow(self, own_nodes: list[int]) -> Work[bool]:
+        yield
+        return False
+
+    def broker_ids(self) -> Work[tuple[list[int], list[int]]]:
+        live = (yield from self.run(ask(MetadataRequest(topics=[])))).brokers
+        return sorted(row.node_id for row in live), [node.serving.node_id for node in self._cluster.brokers]
+
+    def partition_for(self, topic: str, key: str) -> Work[TopicPartition]:
+        creating = FindCoordinatorRequest(key=key, key_type=int(topic != GROUP_METADATA_TOPIC))
+        yield from self.run(ask(creating, newest=_FIND_ONE_KEY))
+        return topic, partition_for(key, len((yield from self.run(find_topic(topic))).leaders))
+
+    def placement(self, partition: TopicPartition) -> Work[Placement]:
+        name, index = partition
+        adding, removing = (yield from self.run(topics.list_reassignments())).get(partition, ([], []))
+        try:
+            rows = (yield from self.run(topics.list_topics([name])))[0].partitions
+            if not 0 <= index < len(rows):
+                raise NoSuchPartition(name, index)
+        except NoSuchPartition as error:
+            raise ControlError(NOT_FOUND, error.message) from None
+        return Placement(rows[index].leader_id, rows[index].replicas, rows[index].isr, adding, removing)
+
+    def check_loaded(self) -> Work[None]:
+        yield from self.run(groups.list_groups())
+
+    def feature_levels(self) -> Work[Mapping[str, int]]:
+        request = ApiVersionsRequest(client_software_name="klamm", client_software_version="1")
+        return {row.name: row.max_version_level for row in (yield from self.run(ask(request))).finalized_features}
+
+    # -- groups --
+
+    def group(self, group_id: str) -> Work[groups.Group]:
+        try:
+            return (yield from self.run(groups.describe_group(group_id)))
+        except KafkaError as error:
+            if error.code == errors.GROUP_ID_NOT_FOUND:
+                raise KafkaError(error.code, f"group {group_id} does not exist") from None
+            raise
+
+    def group_type(self, group_id: str) -> Work[str]:
+        return (yield from self.group(group_id)).type
+
+    def subscribed(self, group_id: str) -> Work[set[TopicPartition]]:
+        group = yield from self.group(group_id)
+        names = {name for each in group.members for name in [*(each.subscribed or ()), *dict(each.partitions)]}
+        return (yield from self.run(_partitions_read(group, names)))
+
+    def epoch(self, group: groups.Group) -> int:
+        return self._front.generations.get(group.group_id, 0) if group.epoch is None else group.epoch
+
+    def check_assigned(self, group: groups.Group) -> None:
+        if group.state != "Stable":
+            raise NotYet(f"group {group.group_id} is in the state {group.state}")
+        if group.type == groups.SHARE and any(member.epoch != group.epoch for member in group.members):
+            raise NotYet(f"a member of group {group.group_id} lacks its latest assignment")
+
+    def changed_ms(self, group_id: str) -> int:
+        return max(front.assigned_ms.get(group_id, 0) for front in self._cluster.fronts)
+
+    def watch_fetches(self, wait: int, is_on: bool) -> Work[None]:
+        """The proxy always does."""
+        yield
+
+    def fetched_since(self, wait: int, time_ms: int) -> Work[Counter[tuple[str, TopicPartition]]]:
+        if not self._cluster.is_encrypted:
+            return self._front.fetched_since(time_ms)
+        held = yield from self._held(lambda group, member: True)
+        yield lambda: real_time.sleep(_UNSEEN_FETCH_S)
+        return held
+
+    def readers(self, keys: set[tuple[str, TopicPartition]]) -> Work[Counter[tuple[str, TopicPartition]]]:
+        held = yield from self._held(lambda group, member: self._front.is_connected((group.group_id, member.member_id)))
+        return Counter({key: held[key] for key in keys})
+
+    def _held(self, counts: Callable[[groups.Group, groups.Member], bool]) -> Work[Counter[tuple[str, TopicPartition]]]:
+        """Client id and partition -> how many members have them."""
+        held = Counter[tuple[str, TopicPartition]]()
+        for listed in (yield from self.run(groups.list_groups())):
+            if listed.type != groups.SHARE and listed.state not in ("Empty", "Dead"):
+                with contextlib.suppress(KafkaError):  # it has been deleted
+                    group = yield from self.run(groups.describe_group(listed.group_id, [listed.type]))
+                    members = [each for each in group.members if counts(group, each)]
+                    held.update((each.client_id, one) for each in members for one in each.partitions)
+        return held
+
+    def shared(self, group_id: str) -> Work[list[TopicPartition]]:
+        if not self._cluster.is_encrypted:
+            return list(self._front.shared.get(group_id, ()))
+        held = [one for member in (yield from self.group(group_id)).members for one in member.partitions]
+        yield lambda: real_time.sleep(_UNSEEN_FETCH_S)
+        return held
+
+    def expel_members(self, group_id: str, client_id: str = "*") -> Work[list[dict[str, str]]]:
+        group = yield from self.group(group_id)
+        members = [each for each in group.members if fnmatchcase(each.client_id or "", client_id)]
+        yield from self.run(remove_members(group, members))
+        return [{"member_id": each.member_id, "client_id": each.client_id} for each in members]
+
+    # -- fault rules, the report and the control port --
+
+    def install(self, active: Sequence[Rule], owner_pid: int) -> Work[bool]:
+        self._front.replace_rules(active)
+        yield
+        return False
+
+    def counts(self) -> Work[list[tuple[int, int]]]:
+        """No client has come before the rules."""
+        yield
+        return []
+
+    def look(self, rule_ids: Sequence[int]) -> Work[list[tuple[int, int, list[str], list[str]]]]:
+        yield
+        return self._front.look(rule_ids)
+
+    def watch(self) -> Work[None]:
+        yield
+
+    def forget(self) -> Work[None]:
+        self._cluster.began_ms = self.clock.time_ms()
+        yield
+
+    def seen(self, since_ms: int) -> Work[dict[str, list[Row]]]:
+        yield
+        warnings = [row for node in self._cluster.kafka_nodes for row in node.warnings()]
+        seen = {"errors": self._front.failures, "events": [], "warnings": warnings}
+        since_ms = max(since_ms, self._cluster.began_ms)
+        return {kind: [row for row in rows if row["time"] > since_ms] for kind, rows in seen.items()}
+
+    def verdict(self, request: Request) -> Work[Response]:
+        """A cluster with users has no control port."""
+        from klamm.control.port import ALLOWED
+
+        yield
+        return ALLOWED
+
+
+def _partitions_read(group: groups.Group, names: set[str]) -> Operation[set[TopicPartition]]:
+    """Those of the topics that exist among `names`, and among the subscriptions of classic members."""
+    if group.type == groups.CLASSIC:
+        request = DescribeGroupsRequest(groups=[group.group_id])
+        (row,) = (yield from send_to_coordinator(group.group_id, request, lambda response: response.groups)).groups
+        for member in row.members if row.protocol_type == groups.CONSUMER else ():
+            with contextlib.suppress(ProtocolError):  # it has none during a rebalance
+                names.update(ConsumerProtocolSubscription.decode_from(member.member_metadata, 2, 0)[0].topics)
+    found = yield FindLeaders(sorted(names))
+    return {(name, index) for name, each in found.items() if not isinstance(each, KafkaError) for index in each.leaders}
+
+
+def remove_members(group: groups.Group, members: Sequence[groups.Member]) -> Operation[None]:
+    """Leave a group in the name of its members. They learn of it with their next heartbeat."""
+    rows = [LeaveGroupRequest.MemberIdentity(member_id=each.member_id) for each in members]
+    requests: list[Any] = [LeaveGroupRequest(group_id=group.group_id, members=rows)] if rows else []
+    if group.type != groups.CLASSIC:
+        heartbeat: Any = message_class(f"{group.type.capitalize()}GroupHeartbeatRequest")
+        requests = [
+            heartbeat(group_id=group.group_id, member_id=row.member_id, member_epoch=_LEAVE_EPOCH) for row in rows
+        ]
+    for request in requests:
+        try:
+            yield from send_to_coordinator(group.group_id, request)
+        except KafkaError as error:
+            if error.code != errors.UNKNOWN_MEMBER_ID:
+                raise

@@ -1,0 +1,280 @@
+"""A server as a child process with a directory and a log, and a node of Kafka as such a server."""
+
+from __future__ import annotations
+
+import atexit
+import hashlib
+import os
+import socket
+import struct
+import subprocess
+import tempfile
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from functools import cache
+from pathlib import Path
+from typing import IO, Final
+
+from klamm.engine import releases
+from klamm.engine.cache import cache_dir, cache_lock
+from klamm.engine.installation import Installation, log4j_settings
+from klamm.engine.machine import Machine, Process, spawn_here
+from klamm.server.config.properties import escape_for_java
+from klamm.system.processes import STOPPED_BEFORE_ITS_HANDLER
+
+START_TIMEOUT_S: Final = 90.0
+STOP_TIMEOUT_S: Final = 60.0
+JVM_OPTIONS: Final = ("-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
+"""For a quick start."""
+_CLEAN_STATUSES: Final = (0, 143, STOPPED_BEFORE_ITS_HANDLER)
+"""143 is a JVM's status after a clean shutdown on SIGTERM."""
+
+
+def answers_api_versions(port: int, timeout_s: float = 5.0, host: str = "127.0.0.1") -> bool:
+    """Whether a broker answers an ApiVersions request (version 0) without an error."""
+    client_id = b"compat-ready"
+    body = struct.pack(">hhih", 18, 0, 1, len(client_id)) + client_id
+    try:
+        with socket.create_connection((host, port), timeout=timeout_s) as connection, connection.makefile("rb") as read:
+            connection.sendall(struct.pack(">i", len(body)) + body)
+            return read.read(10)[4:] == struct.pack(">ih", 1, 0)  # after the size: correlation id, error code
+    except OSError:
+        return False
+
+
+class ServerProcess(ABC):
+    """Can be started any number of times. A subclass knows the command, and when it is ready. Raises RuntimeError."""
+
+    name: str
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        directory.mkdir(parents=True, exist_ok=True)
+        self.log_file = directory / "broker.log"
+        """What the process wrote to its standard output and error, over all its runs."""
+        self.started_in_s = 0.0
+        """What the last start took, from the process to its first response."""
+        self._process: Process | None = None
+        self._began = 0.0
+
+    @abstractmethod
+    def _command(self) -> Sequence[str]: ...
+
+    @abstractmethod
+    def _is_ready(self) -> bool: ...
+
+    @property
+    def pid(self) -> int:
+        if self._process is None:
+            raise RuntimeError(f"{self.name} is not running")
+        return self._process.pid
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the process was started and not stopped by us; it may have died."""
+        return self._process is not None
+
+    @property
+    def has_died(self) -> bool:
+        """Whether the process has ended by itself."""
+        return (process := self._process) is not None and process.poll() is not None
+
+    def start(self) -> None:
+        """Start the process and return when it serves."""
+        self.launch()
+        self.await_ready()
+
+    def launch(self) -> None:
+        """Start the process and do not wait: nodes of one cluster become ready only together."""
+        if self._process is not None:
+            raise RuntimeError(f"{self.name} is running already")
+        command = self._command()
+        self._began = time.monotonic()
+        with open(self.log_file, "ab") as log:
+            self._process = self._spawn(command, log)
+        atexit.register(self.kill)
+
+    def await_ready(self) -> None:
+        while not self.check_start():
+            time.sleep(0.005)
+
+    def check_start(self) -> bool:
+        """Whether the launched process serves. The error has its log if it has ended or is too late."""
+        assert self._process is not None
+        if self._is_ready():
+            self.started_in_s = time.monotonic() - self._began
+            return True
+        if (status := self._process.poll()) is not None:
+            self.kill()
+            raise RuntimeError(f"{self.name} ended with status {status} before it served:\n{self.log_tail()}")
+        if time.monotonic() > self._began + START_TIMEOUT_S:
+            self.kill()
+            raise RuntimeError(f"{self.name} did not serve within {START_TIMEOUT_S:.0f} s:\n{self.log_tail()}")
+        return False
+
+    def _spawn(self, command: Sequence[str], log: IO[bytes]) -> Process:
+        return spawn_here(command, self.directory, log)
+
+    def stop(self) -> None:
+        """SIGTERM, and wait for the end."""
+        if self._process is not None:
+            self.ask_to_stop()
+            self.await_end()
+
+    def ask_to_stop(self) -> None:
+        """SIGTERM, without waiting: `await_end` waits."""
+        if self._process is not None:
+            self._process.terminate()
+
+    def await_end(self) -> None:
+        """Wait for a process that was asked to stop; a status other than a clean one is an error."""
+        assert self._process is not None
+        try:
+            status = self._process.wait(STOP_TIMEOUT_S)
+        except subprocess.TimeoutExpired:
+            self.kill()
+            raise RuntimeError(
+                f"{self.name} did not stop within {STOP_TIMEOUT_S:.0f} s of SIGTERM:\n{self.log_tail()}"
+            ) from None
+        self._ended()
+        if status not in _CLEAN_STATUSES:
+            raise RuntimeError(f"{self.name} ended with status {status} after SIGTERM:\n{self.log_tail()}")
+
+    def kill(self) -> None:
+        """SIGKILL, and wait for the end."""
+        if (process := self._process) is not None:
+            process.kill()
+            process.wait()
+            self._ended()
+
+    def log_tail(self, size_bytes: int = 6000) -> str:
+        """The last part of the log, for a failure's report."""
+        return self.log_file.read_bytes()[-size_bytes:].decode(errors="replace") if self.log_file.exists() else ""
+
+    def _ended(self) -> None:
+        self._process = None
+        atexit.unregister(self.kill)
+
+
+class KafkaProcess(ServerProcess):
+    """A KRaft node, which `kafka-storage` formats before its first start. A subclass has `machine` and `properties`."""
+
+    name = "kafka"
+    properties: dict[str, str]
+    cluster_id = "a2xhbW0tY29tcGF0LTAwMQ"
+    log4j = ""
+    """Its settings; by default all from the level INFO on is logged."""
+    _heap = "512m"
+    _jvm_options: tuple[str, ...] = JVM_OPTIONS
+    _is_formatted = False
+    _guard: subprocess.Popen[bytes] | None = None
+
+    @property
+    @abstractmethod
+    def machine(self) -> Machine: ...
+
+    def allow_key_set(self, url: str) -> None:
+        """Kafka reads the keys for signed tokens only from allowed addresses."""
+        self._jvm_options += (f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={url}",)
+
+    def _java(self, main_class: str, *arguments: str) -> list[str]:
+        installation, log4j = self.machine.installation, self.directory / "log4j.properties"
+        usual = log4j_settings("SYSTEM_OUT", "info", installation.release, org_apache_kafka_common_config="warn")
+        log4j.write_text(self.log4j or usual)
+        options = ["-Xshare:auto", *self._jvm_options, *self._archive_options()]
+        return installation.java(main_class, *arguments, log4j=log4j, heap=self._heap, options=options)
+
+    def _archive_options(self) -> Sequence[str]:
+        has_archive = self.machine.is_local and set(JVM_OPTIONS) <= set(self._jvm_options)
+        return _class_archive(self.machine.installation) if has_archive else ()
+
+    def _command(self) -> Sequence[str]:
+        file = self.directory / "server.properties"
+        settings = self.machine.settings(self.properties)
+        file.write_text("".join(f"{name}={escape_for_java(str(value))}\n" for name, value in settings.items()))
+        if not self._is_formatted:
+            self._format(file)
+        return self._java("kafka.Kafka", str(file))
+
+    def _format(self, settings: Path) -> None:
+        arguments = [*self._format_arguments(), "--config", str(settings), f"--cluster-id={self.cluster_id}"]
+        status, output = self.machine.run(self._java("kafka.tools.StorageTool", "format", *arguments), START_TIMEOUT_S)
+        if status != 0:
+            raise RuntimeError(f"kafka-storage format failed:\n{output[:4000]}")
+        self._is_formatted = True
+
+    def _format_arguments(self) -> Sequence[str]:
+        return [] if "controller.quorum.voters" in self.properties else ["--standalone"]
+
+    def _spawn(self, command: Sequence[str], log: IO[bytes]) -> Process:
+        process = self.machine.spawn(command, self.directory, log)
+        if self.machine.is_local and os.name == "posix":
+            # The pipe closes when this process ends, also if it is killed.
+            self._guard = subprocess.Popen(
+                ["/bin/sh", "-c", f"read -r line; kill -KILL {process.pid}"],
+                stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+            )  # fmt: skip
+        return process
+
+    def _ended(self) -> None:
+        super()._ended()
+        guard, self._guard = self._guard, None
+        if guard is not None:
+            with guard:
+                guard.kill()
+
+
+class _Archiving(KafkaProcess):
+    """A node that writes the archive of its classes when it stops."""
+
+    def __init__(self, installation: Installation, archive: Path, port: int, controller_port: int) -> None:
+        super().__init__(archive.parent)
+        self._machine, self._archive, self._port = Machine(installation), archive, port
+        self.properties = {
+            "process.roles": "broker,controller",
+            "node.id": "1",
+            "listeners": f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}",
+            "controller.listener.names": "CONTROLLER",
+            "controller.quorum.voters": f"1@127.0.0.1:{controller_port}",
+            "log.dirs": str(self.directory / "data"),
+        }
+
+    @property
+    def machine(self) -> Machine:
+        return self._machine
+
+    def _archive_options(self) -> Sequence[str]:
+        return [f"-XX:ArchiveClassesAtExit={self._archive}"] if self._is_formatted else []
+
+    def _is_ready(self) -> bool:
+        return answers_api_versions(self._port)
+
+
+@cache
+def _class_archive(installation: Installation) -> tuple[str, ...]:
+    """The JVM options for an archive of the classes that a node loads: it halves the CPU time to start and stop.
+
+    On first use a node is started and stopped to write the archive. If that fails, nodes start without one.
+    """
+    from klamm.launch.ports import Ports
+
+    # An archive is valid for one build of Java, and one set of jars.
+    files = [
+        (str(file), file.stat().st_mtime_ns) for file in (Path(installation.program).resolve(), *installation.jars)
+    ]
+    name = f"kafka-classes-{hashlib.sha256(repr(files).encode()).hexdigest()[:12]}"
+    try:
+        archive = cache_dir() / f"{name}.jsa"
+        with cache_lock(name):
+            if not archive.exists() and releases.numbers_of(installation.release) >= (4, 0) and os.name == "posix":
+                with tempfile.TemporaryDirectory(dir=cache_dir()) as directory:
+                    ports, made = Ports(), Path(directory) / archive.name
+                    node = _Archiving(installation, made, ports.take("127.0.0.1"), ports.take("127.0.0.1"))
+                    ports.release()
+                    node.start()
+                    node.stop()
+                    made.rename(archive)
+    except (RuntimeError, OSError):
+        return ()
+    return (f"-XX:SharedArchiveFile={archive}",) if archive.exists() else ()

@@ -1,0 +1,206 @@
+"""The control `reset` for Kafka, by the requests of an administrator. The order is that of `klamm.control.reset`."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.client import acls, configs, groups, quotas, topics, users
+from klamm.client.operation import FindCoordinators, Operation, Send, check
+from klamm.control.baseline import restore_features
+from klamm.control.errors import NotYet
+from klamm.control.order import Order
+from klamm.control.presence import SILENCE_MS
+from klamm.control.seeding import Seed, plant
+from klamm.control.topics import Deleted
+from klamm.engine.outside import Outside, ask, remove_members
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
+from klamm.kproto.messages.list_config_resources import ListConfigResourcesRequest
+from klamm.kproto.messages.list_transactions import ListTransactionsRequest
+from klamm.metadata.scram_keys import ITERATIONS_MIN
+from klamm.presets.preset import SCRAM_MECHANISM, USERS
+from klamm.runtime.entropy import SystemEntropy
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.control.inside import Inside
+    from klamm.runtime.steps import Work
+
+_CLIENT_METRICS, _GROUP = 16, 32
+_OWN_SOURCES: Final = {_CLIENT_METRICS: 7, _GROUP: 8}
+"""The source of the settings that such a resource has itself."""
+_SWITCHED_OFF: Final = (errors.SECURITY_DISABLED, errors.DELEGATION_TOKEN_AUTH_DISABLED, errors.UNSUPPORTED_VERSION)
+_OPEN_STATES: Final = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"]
+_TRANSACTION_MS: Final = 1
+
+
+class _State(NamedTuple):
+    """What an administrator can change, besides topics. Kafka does not show the values of secret settings."""
+
+    configs: Mapping[tuple[int, str], Mapping[str, str | None]]
+    acls: set[acls.Acl]
+    quotas: Mapping[frozenset[tuple[str, str | None]], Mapping[str, float]]
+    users: set[tuple[str, str]]
+    tokens: set[bytes]
+
+
+class _Baseline:
+    state: _State
+    features: Mapping[str, int]
+    has_users: bool
+    """Those of `secure`, whose passwords are known."""
+
+
+async def remember(order: Order, *, has_users: bool) -> None:
+    """Create the users of `secure`, and note the state after the start."""
+    baseline = order.cluster.kept(_Baseline)
+    baseline.has_users = has_users
+    if has_users:
+        await _run(order, _create_users)
+        await order.settle()
+    baseline.state = await _run(order, _state)
+    baseline.features = await order.until(lambda: order.brokers[0].call(Outside.feature_levels, ()))
+
+
+async def reset(order: Order) -> dict[str, Any]:
+    baseline, seed = order.cluster.kept(_Baseline), order.cluster.seed or Seed()
+    for forget in list(order.cluster.on_reset.values()):
+        await forget(order)
+    await order.settle()
+    await order.until(lambda: order.on_any(restore_features, baseline.features))
+    await _run(order, partial(_restore, baseline))
+    await _run(order, _abort_transactions)
+    order.cluster.kept(Deleted).names.update(await _run(order, _delete_topics))
+    await order.settle()
+    if seed.topics:
+        await plant(Seed(seed.topics), order)
+    expelled: dict[str, int] = {}
+    await _run(order, partial(_dissolve_groups, expelled))
+    # As with klamm, a member that has not joined again by then is not polled, or gone.
+    deadline_ms = order.cluster.clock.monotonic_ms() + SILENCE_MS
+    await _run(order, lambda: _check_back(expelled if order.cluster.clock.monotonic_ms() < deadline_ms else {}))
+    if seed.records:
+        await plant(seed._replace(topics=()), order)
+    return {}
+
+
+async def _run(order: Order, operation: Any) -> Any:
+    """The result of `operation()`, which is repeated after passing errors."""
+    return await order.until(lambda: order.on_any(_result, operation()))
+
+
+def _result(inside: Inside, operation: Operation[Any]) -> Work[Any]:
+    return inside.run(operation)
+
+
+def _if_on(operation: Operation[Any]) -> Operation[Any]:
+    """Nothing if the cluster lacks the feature."""
+    try:
+        return (yield from operation)
+    except KafkaError as error:
+        if error.code not in _SWITCHED_OFF:
+            raise
+        return ()
+
+
+def _state() -> Operation[_State]:
+    sources = {(configs.BROKER, ""): configs.BROKER_DEFAULT_SOURCE}
+    sources |= {(configs.BROKER, str(each)): configs.BROKER_SOURCE for each in (yield FindCoordinators())}
+    listed = yield from _if_on(ask(ListConfigResourcesRequest()))
+    for row in listed.config_resources if listed else ():
+        if row.resource_type in _OWN_SOURCES:
+            sources[row.resource_type, row.resource_name] = _OWN_SOURCES[row.resource_type]
+    own = {}
+    for (kind, name), source in sources.items():
+        rows = (yield from configs.describe_configs(kind, [name]))[name]
+        own[kind, name] = {row.name: row.value for row in rows if row.config_source == source}
+    rates = [*(yield from quotas.list_quotas({})), *(yield from quotas.list_quotas({}, [quotas.IP]))]
+    known = dict((yield from _if_on(users.list_users())))
+    return _State(
+        own,
+        set((yield from _if_on(acls.list_acls([acls.Acl()])))),
+        {frozenset(entity.items()): values for entity, values in rates},
+        {(name, mechanism) for name, mechanisms in known.items() for mechanism in mechanisms},
+        {bytes(token.hmac) for token in (yield from _if_on(users.list_tokens([])))},
+    )
+
+
+def _restore(baseline: _Baseline) -> Operation[None]:
+    now, wanted = (yield from _state()), baseline.state
+    for resource in {*now.configs, *(each for each in wanted.configs if each[0] != configs.BROKER)}:
+        if changes := _changes(now.configs.get(resource, {}), wanted.configs.get(resource, {})):
+            yield from configs.alter_configs(*resource, changes.items())
+    for entity in {*now.quotas, *wanted.quotas}:
+        if changes := _changes(now.quotas.get(entity, {}), wanted.quotas.get(entity, {})):
+            yield from quotas.alter_quotas(dict(entity), changes)
+    if now.acls - wanted.acls:
+        yield from acls.delete_acls(now.acls - wanted.acls)
+    if wanted.acls - now.acls:
+        yield from acls.create_acls(wanted.acls - now.acls)
+    for name, mechanism in now.users - wanted.users:
+        yield from users.delete_password(name, mechanism)
+    for hmac in now.tokens - wanted.tokens:
+        yield from users.expire_token(hmac, -1)
+    if baseline.has_users:
+        yield from _create_users()
+
+
+def _changes(now: Mapping[str, Any], wanted: Mapping[str, Any]) -> dict[str, Any]:
+    return {**{key: None for key in now if key not in wanted}, **{k: v for k, v in wanted.items() if now.get(k) != v}}
+
+
+def _create_users() -> Operation[None]:
+    for name, password in USERS.items():
+        yield from users.set_password(name, SCRAM_MECHANISM, password.encode(), SystemEntropy().uuid(), ITERATIONS_MIN)
+
+
+def _abort_transactions() -> Operation[None]:
+    """A new producer with the same id has the open transaction aborted."""
+    pending = []
+    for broker_id in (yield FindCoordinators()):
+        response = yield Send(broker_id, ListTransactionsRequest(state_filters=_OPEN_STATES, producer_id_filters=[]))
+        check(response)
+        for row in response.transaction_states:
+            pending.append(row.transactional_id)
+            if row.transaction_state == "Ongoing":
+                fencing = InitProducerIdRequest(transactional_id=pending[-1], transaction_timeout_ms=_TRANSACTION_MS)
+                yield Send(broker_id, fencing)
+    if pending:
+        raise NotYet(f"the transaction of {pending[0]} has not ended")
+
+
+def _delete_topics() -> Operation[list[str]]:
+    if names := [topic.name for topic in (yield from topics.list_topics()) if not topic.is_internal]:
+        yield from topics.delete_topics(names, if_exists=True)
+    return names
+
+
+def _dissolve_groups(expelled: dict[str, int]) -> Operation[None]:
+    """Each group once. `expelled` gets the numbers of their members."""
+    for listed in (yield from groups.list_groups()):
+        if listed.group_id not in expelled:
+            count = 0
+            try:
+                group = yield from groups.describe_group(listed.group_id)
+                count = len(group.members)
+                yield from remove_members(group, group.members)
+                yield from groups.delete_group(group.group_id)
+            except KafkaError as error:
+                # A member that is back already keeps its group, whose offsets have gone with their topics.
+                if error.code not in (errors.GROUP_ID_NOT_FOUND, errors.NON_EMPTY_GROUP):
+                    raise
+            expelled[listed.group_id] = count
+
+
+def _check_back(expelled: Mapping[str, int]) -> Operation[None]:
+    """Until they know that they are expelled, members would read on from their positions."""
+    for group_id, count in expelled.items():
+        members: list[groups.Member] = []
+        with contextlib.suppress(KafkaError):
+            members = (yield from groups.describe_group(group_id)).members if count else []
+        if len(members) < count:
+            raise NotYet(f"a member of group {group_id} has not joined again since it was expelled")

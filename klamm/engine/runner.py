@@ -1,0 +1,131 @@
+"""Starts the Kafka nodes of a `ClusterSpec` together, on the machine that the user has chosen."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from klamm.control.errors import ControlError
+from klamm.control.faults import adopt
+from klamm.control.seeding import plant
+from klamm.engine.choice import AUTO, CONTAINERS, JARS, KafkaChoice
+from klamm.engine.container import Container, engine_is_missing
+from klamm.engine.controlled import KafkaControlled
+from klamm.engine.installation import Installation
+from klamm.engine.machine import Machine
+from klamm.engine.node import KafkaNode, in_thread
+from klamm.engine.plan import plan_kafka
+from klamm.engine.releases import version_of
+from klamm.kproto.message_summary import TopicNames
+from klamm.kproto.release import KAFKA_VERSION
+from klamm.launch.declared import declared
+from klamm.launch.ports import Ports
+from klamm.launch.runner import Runner
+from klamm.launch.spec import ClusterSpec
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
+
+log = logging.getLogger(__name__)
+
+_SEEDING_S: Final = 120.0
+_STOP_S: Final = 15.0
+
+
+def machine_for(choice: KafkaChoice, directories: Sequence[Path], ports: Sequence[int]) -> Machine:
+    """By default a container if one can be started, and else this machine. Raises ValueError."""
+    if choice.home:
+        installation = Installation.at(choice.home)
+        if choice.release and not f"{installation.release}.".startswith(f"{choice.release}."):
+            raise ValueError(f"{choice.home} has Kafka {installation.release}, but the engine is {choice.release}")
+        return Machine(installation)
+    version, reason = version_of(choice.release or KAFKA_VERSION), ""
+    if choice.provider != JARS and not (reason := engine_is_missing()):
+        try:
+            return Container(version, directories, ports)
+        except RuntimeError as error:
+            reason = str(error)
+            if choice.provider == AUTO:
+                log.warning("Kafka starts from its jars: %s", reason)
+    if choice.provider == CONTAINERS:
+        raise ValueError(f"Kafka cannot run in a container: {reason}")
+    try:
+        return Machine(Installation.of_release(version))
+    except ValueError as error:
+        raise ValueError(f"{error}{reason and '; and it cannot run in a container: '}{reason}") from None
+
+
+class KafkaRunner(Runner):
+    """`directory`: an empty one, which the caller removes. Create it in the event loop. Raises ValueError, OSError."""
+
+    def __init__(self, spec: ClusterSpec, choice: KafkaChoice, ports: Ports, directory: str) -> None:
+        self._spec, self._choice, self._directory = spec, choice, Path(directory).resolve()
+        self._seed = declared(spec, {}) if spec.topics or spec.seed is not None else None
+        self._clock, self._hidden = SystemClock(asyncio.get_running_loop()), Ports()
+        try:
+            plan, planned = plan_kafka(spec, ports, self._hidden, self._directory)
+        except BaseException:
+            self._hidden.release()
+            raise
+        names = TopicNames()
+        self._kafka_nodes = [KafkaNode(each, self._clock, names) for each in planned]
+        super().__init__(plan, self._kafka_nodes)
+        self._machine: Machine | None = None
+
+    async def start(self) -> None:
+        await in_thread(self._find_machine)
+        preset = self.preset
+        is_encrypted, has_users = (
+            preset is not None and preset.files is not None,
+            bool(preset and preset.has_scram_users),
+        )
+        cluster = KafkaControlled(self._kafka_nodes, self._clock, is_encrypted=is_encrypted, has_users=has_users)
+        await super().start()
+        self.controlled, cluster.seed, order = cluster, self._seed, cluster.order(_SEEDING_S)
+        try:
+            await order.settle()
+            await cluster.begin()
+            if self._seed is not None:
+                await plant(self._seed, order)
+        except ControlError as error:
+            raise ValueError(error.message) from None
+        except TimeoutError:
+            raise ValueError(f"Kafka is not ready: {order.missing and order.missing.reason}") from None
+        if self._spec.faults:
+            await adopt(cluster, self._spec.faults)
+        for node in self._kafka_nodes:
+            await node.open()
+        if (address := self._spec.control_address) is not None:
+            from klamm.control.port import ControlPort
+
+            port = ControlPort(cluster, TcpNetwork(), self.nodes[0].plan.config(), self._spec.http_hosts)
+            self._port.push_async_callback(port.close)
+            self.control_url = await port.open(address)
+
+    def _find_machine(self) -> None:
+        directories, ports = [self._directory], self._hidden.held
+        if self._spec.data_dir:
+            directories.append(Path(self._spec.data_dir).resolve())
+            directories[-1].mkdir(parents=True, exist_ok=True)
+        if sys.platform != "linux":  # only there can Java listen on a port that is reserved
+            self._hidden.release()
+        self._machine = machine_for(self._choice, directories, ports)
+        for node in self._kafka_nodes:
+            node.machine = self._machine
+
+    async def stop(self) -> None:
+        """The last broker that is also a controller can wait in vain for a quorum."""
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(super().stop(), _STOP_S)
+
+    async def kill(self) -> None:
+        try:
+            await super().kill()
+        finally:
+            self._hidden.release()
+            if self._machine is not None:
+                await in_thread(self._machine.close)
