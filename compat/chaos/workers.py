@@ -38,8 +38,11 @@ class Worker(threading.Thread, ABC):
         except BaseException as error:
             self.ledger.violate(f"{self.name} died: {error!r}")
 
-    def stop(self) -> None:
+    def ask_to_stop(self) -> None:
         self._stopping.set()
+
+    def stop(self) -> None:
+        self.ask_to_stop()
         self.join(CLOSE_TIMEOUT_S)
         if self.is_alive():
             self.ledger.violate(f"{self.name} did not end within {CLOSE_TIMEOUT_S} s")

@@ -1,1 +1,4 @@
-"""`klamm cluster hand-over` between klamm and real Kafka."""
+"""`klamm cluster hand-over` between klamm and real Kafka.
+
+Begin with `round_trip.py`, which hands a cluster under load to Kafka and back.
+"""
