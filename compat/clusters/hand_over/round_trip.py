@@ -105,6 +105,8 @@ class RoundTrip:
         topics_before = len(self._changes.created)
         options = ["--old-config", str(self._first.config)]
         options += ["--override", "log.initial.task.delay.ms=1000"]
+        # Kafka 4.4.0 writes no marker to a partition without a leader, so with one replica a transaction can hang.
+        options += ["--replication-factor", str(new.count)]
         options += [] if plan.throttle is None else ["--throttle", plan.throttle]
         row = HandOver(old, new, options, plan.victims, self._draw, on_event).run()
         row["load_average"] = round(os.getloadavg()[0], 1)
