@@ -21,7 +21,7 @@ from compat.clusters.hand_over.nodes import PATIENCE_S, FirstNodes, NewNodes, Si
 from compat.harness.cluster_view import view
 from compat.harness.connection import create_topic, run_operation
 from compat.harness.waiting import wait_until
-from klamm.client import groups
+from klamm.client import groups, topics
 from klamm.client.cluster import describe_cluster
 from klamm.handover.wishes import KAFKA, KLAMM
 
@@ -62,7 +62,9 @@ class RoundTrip:
             for side in (self._first, self._kafka, self._last):
                 stack.callback(side.stop, signal.SIGKILL)
             self._begin(stack)
-            totals = {"to_kafka": self._leg(self._first, self._kafka), "to_klamm": self._leg(self._kafka, self._last)}
+            totals = {"to_kafka": self._leg(self._first, self._kafka)}
+            if not self._violations:
+                totals["to_klamm"] = self._leg(self._kafka, self._last)
             return totals | self._finish() | {"violations": self._violations}
 
     def _begin(self, stack: ExitStack) -> None:
@@ -91,7 +93,8 @@ class RoundTrip:
     def _leg(self, old: Side, new: NewNodes) -> Row:
         def on_event(event: dict[str, Any]) -> None:
             step = event["step"]
-            if event["event"] == "begin":
+            if step not in steps:
+                steps.add(step)
                 self._changes.topics_left = _LATE_TOPICS
             if step in ("replicas", "controllers"):
                 self._schemas.urls = registries
@@ -99,6 +102,7 @@ class RoundTrip:
                 self._schemas.urls = new.registries
 
         plan, registries = self._plan, old.registries or new.registries
+        steps: set[str] = set()
         self._java.open_transactions(new.engine)
         self._await_clients()
         self._experience.take()
@@ -116,7 +120,13 @@ class RoundTrip:
         row |= self._experience.take() | {"topics_created": len(self._changes.created) - topics_before}
         _report(f"to {new.engine}: {row}")
         self._java.end_transactions(new.engine)
+        if plan.is_loss_planted:
+            run_operation(
+                new.bootstrap, topics.delete_records({(name, 0): 2 for name in ("bulk-0", "orders", _LEDGER)})
+            )
         self._check(new, f"after the hand-over to {new.engine}")
+        if self._violations:
+            return row
         self._schemas.urls = ()
         new.stop()
         new.revive()
@@ -149,8 +159,6 @@ class RoundTrip:
         kinds = {group.type for group in run_operation(side.bootstrap, groups.list_groups())}
         if kinds != set(groups.TYPES):
             self._violations.append(f"{when}: there are only groups of the types {kinds}")
-        if self._plan.is_loss_planted:
-            self._stock.lose_a_record()
         denied = self._changes.denied
         wait_until(lambda: self._changes.denied > denied or self._violations, "a denied write", timeout_s=PATIENCE_S)
         self._stock.check(when)

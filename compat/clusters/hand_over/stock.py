@@ -84,10 +84,6 @@ class Stock:
         state = run_operation(self._bootstrap, _state())
         return state if all(state.values()) else None
 
-    def lose_a_record(self) -> None:
-        """A planted loss, which `check` must find."""
-        run_operation(self._bootstrap, topics.delete_records({("bulk-0", 0): 1}))
-
     def check(self, when: str) -> None:
         self._await_retention()
         digests: dict[tuple[str, int], Digest] = {}

@@ -29,4 +29,5 @@ def test_it_goes_on_after_kills_at_each_step(nodes: int, tmp_path: Path) -> None
 
 def test_a_planted_loss_is_found(tmp_path: Path) -> None:
     violations = RoundTrip(Plan(is_loss_planted=True), tmp_path).run()["violations"]
-    assert violations and all("('bulk-0', 0) has (records, checksum) (99, " in text for text in violations)
+    for sign in ("('bulk-0', 0) has (records, checksum) (98, ", "the topic orders lacks 1", "are not in the log"):
+        assert sign in " ".join(violations)
