@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from klamm.client import configs, membership, topics
 from klamm.client.blocking import BlockingClock, Refused, failure_text
 from klamm.client.cluster import BROKER, ClusterState, QuorumReplica, describe_cluster
+from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.handover import folder, members, new_nodes, obstacles, throttle
 from klamm.handover.members import counted, nodes_text, partitions_on, serving_brokers
 from klamm.handover.plan import Plan, bytes_to_copy, make_plan, next_moves, replica_sizes
@@ -191,7 +192,7 @@ class HandOver:
         targets = self._targets = {
             key: ids if key in moving else self._targets.get(key, ids) for key, ids in targets.items()
         }
-        begun = [key for key in targets if key not in moving][: max(MOVING_MAX - len(moving), 0)]
+        begun = [key for key in self._due(targets) if key not in moving][: max(MOVING_MAX - len(moving), 0)]
         if is_throttled and (names := {topic for topic, _ in (*moving, *begun)} - self._throttled):
             self.client.run(throttle.apply_to(sorted(names)))
             self._throttled |= names
@@ -206,6 +207,15 @@ class HandOver:
             text = f"waiting for {nodes_text(down)}: {counted(len(left), 'partition')} cannot move otherwise"
             raise Waiting(text, nodes=sorted(down))
         raise self._progress(len(left), sum(bytes_to_copy(targets, self.client.run(replica_sizes(state))).values()))
+
+    def _due(self, left: Collection[TopicPartition]) -> Collection[TopicPartition]:
+        """klamm coordinates the transactions for as long as it can: they go to Kafka last, and come back first.
+
+        Kafka's coordinator drops the marker for a partition without a leader, which the death of an old node with the
+        only replica would cause. The transaction would stay open there for good.
+        """
+        early = [key for key in left if (key[0] == TRANSACTION_STATE_TOPIC) != (self._wishes.engine == KAFKA)]
+        return early if any(key in self.plan.moves.targets for key in early) else left
 
     def _progress(self, partitions: int, size: int) -> Waiting:
         now_s, samples = self._clock.monotonic(), self._samples

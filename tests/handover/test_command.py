@@ -161,11 +161,12 @@ def test_the_throttle_holds_and_a_later_run_removes_it(klamm, capsys, monkeypatc
         cluster.create_topic("large", 3)
         for number in range(9):
             produce(cluster, "large", f"{number:0100000}", partition=number % 3)
-        output = klamm(old, *go, "--throttle", "1K", "--replication-factor", "2", until="3 partitions and")
+        run_on(old, topics.create_topic("__transaction_state", partitions=1))
+        output = klamm(old, *go, "--throttle", "1K", "--replication-factor", "2", until="4 partitions and")
         assert "the same command continues" in output
         assert run_on(old, members.default_settings())["leader.replication.throttled.rate"] == "1024"
         assert run_on(old, throttle.throttled_topics(["large"])) == ["large"]
-        assert len(run_on(old, topics.reassignment_targets())) == 2
+        assert sorted(run_on(old, topics.reassignment_targets())) == [("large", 0), ("large", 1)]
 
         kill(Path("hand-over-to-kafka/node-3"))
         output = klamm(old, *go, "--throttle", "0", "--json", "--replication-factor", "2")
