@@ -298,6 +298,18 @@ def test_a_node_is_started_once_and_names_its_failure(plain):
         assert "in use" in wait_until(lambda: new_nodes.failure(node), "the end of the node")
 
 
+def test_a_controller_keeps_its_port_while_that_is_free():
+    def controller_port():
+        with Cluster(data_dir="d") as cluster, connect(cluster.bootstrap_servers) as client:
+            return int(client.run(describe_quorum()).addresses[1].rpartition(":")[2])
+
+    first = controller_port()
+    assert controller_port() == first
+    with socket.create_server(("127.0.0.1", first)):
+        second = controller_port()
+    assert first != second == controller_port()
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("kinds", ["tls,scram,acl", pytest.param("", marks=pytest.mark.soak)])
 def test_a_single_node_is_found_again_after_a_kill(tmp_path, kinds):

@@ -50,12 +50,12 @@ def test_to_kafka_and_back(tmp_path, options):
 @pytest.mark.parametrize("options", ["tls,scram,acl", "plain,acl --brokers 2"])
 def test_klamm_is_killed_and_comes_back_to_its_cluster(tmp_path, options):
     with journey(tmp_path, "--secure", *options.split(), "--topic", "orders:1") as cluster:
-        for step in ("join", "replicas"):
+        for step in ("join", "replicas", "controllers"):
             cluster.run("produce", "orders", lines=step)
             cluster.hand_over("kafka", "--until", step)
             cluster.start_first()
         cluster.hand_over("kafka")
-        assert cluster.run("consume", "orders", "--exit").split() == ["join", "replicas"]
+        assert cluster.run("consume", "orders", "--exit").split() == ["join", "replicas", "controllers"]
 
 
 def test_tokens_stay_valid(tmp_path):
