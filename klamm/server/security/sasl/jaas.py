@@ -23,9 +23,10 @@ from klamm.tuples import NamedTuple
 
 _GAP: Final = re.compile(r"(?:[\0- ]+|/\*.*?(?:\*/|\Z)|/[^\n]*)*", re.DOTALL)
 _QUOTED: Final = re.compile(r"""(["'])((?:(?!\1)[^\\\n]|\\.)*)(\1?)""", re.DOTALL)
-_LETTERS: Final = "A-Za-z_$\xa0-\U0010ffff"
-_WORD: Final = re.compile(f"[{_LETTERS}][{_LETTERS}0-9.-]*")
-_WORD_OF_FILE: Final = re.compile(f"[*{_LETTERS}][*{_LETTERS}0-9.-]*")
+_LETTER: Final = r"[A-Za-z_$]|[^\0-\x9f]"
+"""A class with the range of all other characters would take many milliseconds to compile."""
+_WORD: Final = re.compile(f"(?:{_LETTER})(?:{_LETTER}|[0-9.-])*")
+_WORD_OF_FILE: Final = re.compile(f"(?:{_LETTER}|[*])(?:{_LETTER}|[*0-9.-])*")
 _ESCAPE: Final = re.compile(r"\\(?:([0-3][0-7]{2}|[0-7]{1,2})|(.))", re.DOTALL)
 _ESCAPED: Final = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
 _FLAGS: Final = ("required", "requisite", "sufficient", "optional")
