@@ -206,8 +206,10 @@ def _ports(host: str, wishes: Wishes, result: Design) -> Iterator[int]:
     if wishes.port is None and is_here:
         start = _FREE_PORTS[zlib.crc32(bytes(wishes.directory)) % len(_FREE_PORTS)]
         yield from (port for port in range(start, PORT_MAX) if is_free(host, port))
+    is_checked = is_here
     for port in itertools.count(wishes.port or DEFAULT_PORT):
-        if is_here and not (port <= PORT_MAX and is_free(host, port)):
+        if is_checked and not (port <= PORT_MAX and is_free(host, port)):
+            is_checked = False  # one obstacle is enough
             result.refuse(f"port {port} of {host} is not free: choose another --port")
         yield min(port, PORT_MAX)
 

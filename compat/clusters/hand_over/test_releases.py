@@ -1,6 +1,7 @@
 """One small hand-over to each older release of Kafka, and back."""
 
 import time
+from pathlib import Path
 
 import pytest
 
@@ -14,7 +15,7 @@ pytestmark = [pytest.mark.soak, pytest.mark.needs("java", "mvn"), pytest.mark.ti
 
 
 @pytest.mark.parametrize(("release", "brokers"), [("4.1", 2), ("4.2", 1), ("4.3", 1)])
-def test_to_kafka_and_back(tmp_path, release, brokers):
+def test_to_kafka_and_back(tmp_path: Path, release: str, brokers: int) -> None:
     options = ["--brokers", str(brokers)] * (brokers > 1)
     options += ["--override=group.coordinator.append.linger.ms=-1", "--override=log.remote.copy.lag.ms=5"]
     with journey(tmp_path, "--release-version", release, "--topic", "t:2", *options) as cluster:

@@ -33,7 +33,7 @@ def check_protection(cluster: Journey, word: str, has_passwords: bool) -> None:
     "options",
     ["tls,scram,acl", "mtls,acl --memory", "plain,acl --brokers 3", "tls,scram,acl --brokers 2 --controllers 1"],
 )
-def test_to_kafka_and_back(tmp_path, options):
+def test_to_kafka_and_back(tmp_path: Path, options: str) -> None:
     with journey(tmp_path, "--secure", *options.split(), "--topic", "orders:1") as cluster:
         cluster.run("acls", "create", "--allow-principal", "alice", "--producer", "--topic", "orders")
         check_protection(cluster, "first", "mtls" not in options)
@@ -48,7 +48,7 @@ def test_to_kafka_and_back(tmp_path, options):
 
 
 @pytest.mark.parametrize("options", ["tls,scram,acl", "plain,acl --brokers 2"])
-def test_klamm_is_killed_and_comes_back_to_its_cluster(tmp_path, options):
+def test_klamm_is_killed_and_comes_back_to_its_cluster(tmp_path: Path, options: str) -> None:
     with journey(tmp_path, "--secure", *options.split(), "--topic", "orders:1") as cluster:
         for step in ("join", "replicas", "controllers"):
             cluster.run("produce", "orders", lines=step)
@@ -58,7 +58,7 @@ def test_klamm_is_killed_and_comes_back_to_its_cluster(tmp_path, options):
         assert cluster.run("consume", "orders", "--exit").split() == ["join", "replicas", "controllers"]
 
 
-def test_tokens_stay_valid(tmp_path):
+def test_tokens_stay_valid(tmp_path: Path) -> None:
     """The issuer ends with klamm, but Kafka accepts what it has signed."""
     from confluent_kafka import Producer
 

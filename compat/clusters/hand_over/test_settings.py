@@ -1,6 +1,7 @@
 """What klamm's own settings have caused stays so after a hand-over: retention, directories, racks, replicas."""
 
 import json
+from pathlib import Path
 
 import pytest
 
@@ -26,7 +27,7 @@ def check_retention(cluster: Journey, name: str) -> None:
     assert len(json.loads(cluster.run("topics", "describe", name, "--json"))[0]["partitions"]) == 2
 
 
-def test_static_settings_apply_on_both_engines(tmp_path):
+def test_static_settings_apply_on_both_engines(tmp_path: Path) -> None:
     with journey(tmp_path, *(f"--override={name}={text}" for name, text in SETTINGS.items())) as cluster:
         cluster.run("produce", "kept", "--json", lines=OLD_RECORD)
         assert cluster.run("consume", "kept", "--group", "g", "--from-beginning", "-n", "1") == "old\n"
@@ -40,7 +41,7 @@ def test_static_settings_apply_on_both_engines(tmp_path):
             assert [any(path.glob("__consumer_offsets-*")) for path in cluster.nodes[0].log_dirs] == [True, True]
 
 
-def test_one_node_becomes_brokers_with_separate_controllers(tmp_path):
+def test_one_node_becomes_brokers_with_separate_controllers(tmp_path: Path) -> None:
     with journey(tmp_path, "--topic", "t:2") as cluster:
         cluster.run("produce", "t", lines="first")
         cluster.hand_over("kafka", "--brokers", "2", "--controllers", "1", "--replication-factor", "2")
