@@ -155,13 +155,13 @@ def client_params(broker: ExternalBroker, client_id: str = "client", **overrides
     return broker._enrich_client_params(overrides, client_id=client_id)
 
 
-def install(sdist: Path) -> None:
+def install(sdist: Path, broker: type[ExternalBroker] = ExternalBroker) -> None:
     """Make `test` mean the distribution's folder (not the standard library's) and its fixtures module mean ours."""
     package = types.ModuleType("test")
     package.__path__ = [str(sdist / "test")]
     fixtures = types.ModuleType("test.integration.fixtures")
     fixtures.__dict__.update(
-        KafkaFixture=ExternalBroker, ZookeeperFixture=None, create_topics=create_topics, client_params=client_params
+        KafkaFixture=broker, ZookeeperFixture=None, create_topics=create_topics, client_params=client_params
     )
     sys.modules |= {"test": package, "test.integration.fixtures": fixtures}
 

@@ -16,7 +16,7 @@ CASES = ("metadata.describe_log_dirs", "placement.alter_replica_log_dirs", "live
          "controllers.producer_id_blocks", "topics.create_partitions")  # fmt: skip
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def engine():
     try:
         return find_engine()

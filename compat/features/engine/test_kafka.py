@@ -1,0 +1,55 @@
+"""What only Kafka as the engine has: releases, its log, and a JVM that can end."""
+
+import os
+import signal
+
+import pytest
+from confluent_kafka import Producer
+
+from compat.harness.waiting import wait_until
+from klamm.client.blocking import Client
+from klamm.engine.installation import Installation
+from klamm.engine.outside import ask
+from klamm.kproto.messages.api_versions import ApiVersionsRequest
+from klamm.metadata.features import metadata_version_of
+from klamm.system import real_time
+from klamm.testing import Cluster, ClusterError
+
+pytestmark = [pytest.mark.soak, pytest.mark.needs("java", "mvn"), pytest.mark.timeout(600)]
+
+
+def levels(cluster):
+    with Client([cluster.bootstrap_servers], real_time) as client:
+        response = client.run(ask(ApiVersionsRequest(client_software_name="test", client_software_version="1")))
+    return {row.name: row.max_version_level for row in response.finalized_features}
+
+
+@pytest.mark.parametrize("release", ["3.7", "3.9", "4.0", "4.1", "4.2", "4.3"])
+def test_releases(release):
+    with Cluster(engine=f"kafka-{release}", topics=["orders"]) as cluster:
+        assert levels(cluster)["metadata.version"] == metadata_version_of(release)
+        producer = Producer(cluster.client_config)
+        with cluster.fault("error", api="Produce", error="NOT_ENOUGH_REPLICAS"):
+            producer.produce("orders", b"tea")
+            cluster.wait(topic="orders")
+        cluster.reset()
+        assert cluster.records("orders") == []
+
+
+def test_an_installation_with_feature_levels_whose_process_dies():
+    home = Installation.of_release().jars[0].parent
+    with Cluster(engine="kafka", kafka_home=home, release_version="4.2", features={"share.version": 0}) as cluster:
+        assert levels(cluster)["metadata.version"] == metadata_version_of("4.2")
+        assert "share.version" not in levels(cluster)
+        os.kill(cluster.nodes[1].pid, signal.SIGKILL)
+        wait_until(lambda: not cluster.nodes[1].is_running)
+        cluster.nodes[1].start()
+        wait_until(lambda: any("Kafka node 1: " in row["text"] for row in cluster.report()["warnings"]))
+        pid = cluster.nodes[1].pid
+    with pytest.raises(ProcessLookupError):
+        os.kill(pid, 0)
+
+
+def test_a_failed_start_has_the_cause():
+    with pytest.raises(ClusterError, match=r"ClassNotFoundException: no\.Such"):
+        Cluster(engine="kafka", config={"metric.reporters": "no.Such"}).start()
