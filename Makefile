@@ -107,7 +107,7 @@ soak-kills: $(STAMP)
 	$(BIN)/python -m compat.rolling_restart
 
 soak-image: $(STAMP)
-	.ci/image
+	.ci/image --soak
 
 soak-systems: $(STAMP)
 	$(BIN)/python -m compat.installation

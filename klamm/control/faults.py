@@ -153,7 +153,7 @@ class Ledger:
         cluster.repeated["faults"] = _install, (self.active, os.getpid())
         cluster.on_rules()
         are_copies = await cluster.on_running(_install, self.active, os.getpid())
-        if any(are_copies) or not are_copies:
+        if any(are_copies) or (not are_copies and cluster.may_have_children):
             self._counting = self._counting or [
                 asyncio.ensure_future(self._count_for(cluster, node)) for node in cluster.brokers
             ]

@@ -58,6 +58,8 @@ class Node(Protocol):
 class Controlled:
     """A cluster whose nodes have started, and what its controls keep. Create it in the event loop of the nodes."""
 
+    may_have_children = True
+    """Whether a broker can be in another process than its fault rules."""
     slowness = 1
     """The factor for the timeout of a control that is given none."""
 

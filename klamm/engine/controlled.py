@@ -37,6 +37,7 @@ _RATE: Final = "producer_byte_rate"
 class KafkaControlled(Controlled):
     """`is_encrypted`: the proxies cannot read. `began_ms`: the report has nothing from before."""
 
+    may_have_children = False
     slowness = 3
 
     def __init__(self, nodes: Sequence[KafkaNode], clock: Clock, *, is_encrypted: bool, has_users: bool) -> None:

@@ -33,7 +33,7 @@ _CLEAN_STATUSES: Final = (0, 143, STOPPED_BEFORE_ITS_HANDLER)
 
 def answers_api_versions(port: int, timeout_s: float = 5.0, host: str = "127.0.0.1") -> bool:
     """Whether a broker answers an ApiVersions request (version 0) without an error."""
-    client_id = b"compat-ready"
+    client_id = b"klamm-ready"
     body = struct.pack(">hhih", 18, 0, 1, len(client_id)) + client_id
     try:
         with socket.create_connection((host, port), timeout=timeout_s) as connection, connection.makefile("rb") as read:

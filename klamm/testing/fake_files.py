@@ -15,7 +15,9 @@ from importlib import import_module
 from typing import Any, Final
 
 PATCHER_MODULE: Final = "pyfakefs.fake_filesystem_unittest"
-_NOT_FOR_CLUSTERS: Final = ("klamm.cli", "klamm.kit", "klamm.proxy", "klamm.testing.plugin", "klamm.__main__")
+_NOT_FOR_CLUSTERS: Final = (
+    "klamm.cli", "klamm.engine", "klamm.handover", "klamm.kit", "klamm.proxy", "klamm.testing.plugin", "klamm.__main__",
+)  # fmt: skip
 _LIBRARIES: Final = ("crc32c", "cramjam", "lz4.frame", "zstandard", "zlib", "regex", "jwt", "ctypes", "encodings.idna")
 """Those that a running broker imports."""
 _REPLACED_NAMES: Final = frozenset({"os", "shutil", "fcntl", "Path"})

@@ -6,7 +6,7 @@ from contextlib import closing, contextmanager
 from urllib.request import urlopen
 
 import pytest
-from confluent_kafka import Consumer, KafkaException, Producer
+from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer
 
 from compat.harness.waiting import wait_until
 from klamm.client import acls, configs, groups, quotas, users
@@ -109,6 +109,25 @@ def test_waits_for_a_group_and_expels(cluster, protocol):
         assert sorted(first + second) == [b"0", b"1", b"2"]
         assert [each["client_id"] for each in cluster.expel("g", "b")["members"]] == ["b"]
         assert cluster.wait(group="g", members=2, timeout=30)["epoch"] > before["epoch"]
+
+
+def test_waits_for_a_share_group(cluster):
+    def loop():
+        with closing(ShareConsumer({**cluster.client_config, "group.id": "s"})) as consumer:
+            consumer.subscribe(["orders"])
+            while not stopped.is_set():
+                read.extend(record.value() for record in consumer.poll(0.05))
+
+    read, stopped, thread = [], threading.Event(), threading.Thread(target=loop)
+    thread.start()
+    try:
+        assert cluster.wait(group="s", timeout=60)["type"] == "share"
+        send(cluster.client_config, "orders", b"a", b"b")  # it starts at the end, and misses nothing
+        cluster.wait(group="s", lag=0, timeout=60)
+        assert sorted(read) == [b"a", b"b"] and len(cluster.expel("s")["members"]) == 1
+    finally:
+        stopped.set()
+        thread.join()
 
 
 def test_a_wait_knows_that_a_member_has_no_position_yet(cluster):

@@ -43,7 +43,9 @@ def test_an_installation_with_feature_levels_whose_process_dies():
         assert "share.version" not in levels(cluster)
         os.kill(cluster.nodes[1].pid, signal.SIGKILL)
         wait_until(lambda: not cluster.nodes[1].is_running)
-        cluster.nodes[1].start()
+        with cluster.fault("count", api="ApiVersions"):  # added while no broker runs
+            cluster.nodes[1].start()
+            levels(cluster)
         wait_until(lambda: any("Kafka node 1: " in row["text"] for row in cluster.report()["warnings"]))
         pid = cluster.nodes[1].pid
     with pytest.raises(ProcessLookupError):
