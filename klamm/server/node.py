@@ -219,7 +219,6 @@ class Node:
         self._listeners = self.broker.listeners = NodeListeners(self.broker, self._network, read_done)
         self._services = self._new_services(self._listeners)
         if self._is_controller and (ports := await self._open_for_controllers(with_fixed_ports=False)):
-            # Other nodes learn these ports from the quorum, so no request can arrive before the quorum has started.
             self.metadata.announce(controller_endpoints(config, ports))
         lost = LostData(self.broker) if self._is_broker else None
         is_alone = self.metadata.is_alone  # then its log has the complete metadata

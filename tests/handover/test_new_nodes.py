@@ -1,6 +1,7 @@
 """The new nodes of a hand-over: their settings, their folder, and that they can join. All nodes are klamm."""
 
 import argparse
+import asyncio
 import os
 import signal
 import socket
@@ -16,7 +17,10 @@ from klamm.cli.cluster import new_node_options
 from klamm.client import configs
 from klamm.client.cluster import describe_cluster, describe_quorum
 from klamm.client.operation import FindCoordinator
+from klamm.client.wire_client import WireClient
 from klamm.handover import new_nodes
+from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from klamm.metadata.node_metadata import MetadataNode
 from klamm.presets.token_issuer import key_set
 from klamm.server.config.authorizer_settings import OPEN_BY_DEFAULT, STANDARD_AUTHORIZER
 from klamm.server.config.environment import JAAS_FILE
@@ -308,6 +312,23 @@ def test_a_controller_keeps_its_port_while_that_is_free():
     with socket.create_server(("127.0.0.1", first)):
         second = controller_port()
     assert first != second == controller_port()
+
+
+def test_a_node_that_knocks_during_the_start_is_served_after_it(monkeypatch):
+    with Cluster(data_dir="d") as cluster, connect(cluster.bootstrap_servers) as client:
+        address = client.run(describe_quorum()).addresses[1]
+    start, early = MetadataNode.start, []
+
+    async def knock_first(metadata):
+        early.append(WireClient(address))
+        early[0].send(ApiVersionsRequest(), 0)
+        for _ in range(20):  # turns of the event loop
+            await asyncio.sleep(0)
+        await start(metadata)
+
+    monkeypatch.setattr(MetadataNode, "start", knock_first)
+    with Cluster(data_dir="d"), early[0]:
+        assert early[0].receive(ApiVersionsResponse, 0, 1).error_code == 0
 
 
 @pytest.mark.slow

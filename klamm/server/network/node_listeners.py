@@ -131,13 +131,19 @@ class NodeListeners:
     async def open_for_controllers(self, *, with_fixed_ports: bool) -> dict[str, int]:
         """Open the controller listeners with a fixed port, or those with port 0. Returns the ports by listener name.
         Raises OSError.
+
+        Those with port 0 come first, before the quorum has started. Their connections wait until the others open.
         """
         ports = {}
+        for listener in self._controllers:
+            listener.resume()
         for endpoint in self._broker.config.listeners.controller:
             if with_fixed_ports is (endpoint.port != 0) and not self._would_be_a_way_in(endpoint):
                 listener = self._new(endpoint, apis.CONTROLLER)
                 self._controllers.append(listener)
                 ports[endpoint.name] = await self._start_for_controllers(listener, endpoint)
+                if not with_fixed_ports:
+                    listener.pause()
                 self._log_port(endpoint, ports[endpoint.name])
         return ports
 
