@@ -99,8 +99,10 @@ class HandOver:
             if step == "join":
                 wait_until(lambda: len(self._new.pids()) == self._new.count, "the new processes", timeout_s=PATIENCE_S)
             self._due = (time.monotonic() + self._draw.uniform(0, _KILL_WITHIN_S[step]), step)
-        if (step, event["event"], self._old.engine) == ("leave", "waiting", "kafka"):
+        if event["text"].lstrip().startswith("stop node"):
             self._old.signal_all(signal.SIGTERM)
+        elif "cannot move otherwise" in event["text"] and self._victims and not self._unharmed:
+            self._old.revive()  # one that was killed at the last step has the only replica of a new topic
 
     def _kill(self, process: subprocess.Popen[str], log: IO[str]) -> None:
         """The command stands still meanwhile, so all victims die at the same point of it."""

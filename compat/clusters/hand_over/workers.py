@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import urllib.error
 import urllib.request
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
@@ -60,6 +61,7 @@ class Changes(Worker):
         self._producer = Producer({"bootstrap.servers": bootstrap, "log_level": 0, "enable.idempotence": True})
         self._count = 0
         self._values: dict[str, str | None] = {}
+        self._acknowledged: Counter[tuple[str | None, int | None]] = Counter()
         self.created: list[str] = []
         self.topics_left = self.denied = 0
 
@@ -85,7 +87,17 @@ class Changes(Worker):
         self.created.append(name)
         self.topics_left -= 1
         for index in range(_LATE_PARTITIONS):
-            self._producer.produce(name, name, partition=index, on_delivery=self._delivered)
+            try:
+                self._producer.produce(name, name, partition=index, on_delivery=self._delivered_late)
+            except KafkaException as error:
+                self._experience.failed("new topic", error.args[0].name())
+
+    def _delivered_late(self, error: KafkaError | None, message: Message) -> None:
+        """librdkafka can give a record up while brokers disagree about its new topic."""
+        if error is None:
+            self._acknowledged[message.topic(), message.partition()] += 1
+        else:
+            self._experience.failed("new topic", error.name())
 
     def _delivered(self, error: KafkaError | None, message: Message) -> None:
         if error is not None:
@@ -111,9 +123,9 @@ class Changes(Worker):
         if wrong := sorted(key for key, value in self._values.items() if stored.get(key) != value):
             self.ledger.violate(f"{COMPACTED} has other last values for {wrong}")
         late = read_all(self._servers, dict.fromkeys(self.created, _LATE_PARTITIONS))
-        places = sorted((message.topic() or "", message.partition()) for message in late)
-        if places != sorted((name, index) for name in self.created for index in range(_LATE_PARTITIONS)):
-            self.ledger.violate(f"{len(self.created)} new topics have {len(places)} records, not one in each partition")
+        places = Counter((message.topic(), message.partition()) for message in late)
+        if wrong_places := [*(self._acknowledged - places), *(place for place in places if places[place] > 1)]:
+            self.ledger.violate(f"new topics have lost or doubled the records of {wrong_places}")
 
 
 class Schemas(Worker):
