@@ -43,6 +43,8 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 _RETRY_MS: Final = 1000.0
+_FAILURES_OF_A_START: Final = 5
+"""So many attempts can fail because other brokers have not registered yet."""
 _RECHECK_MS: Final = 100.0
 _FORWARD_MS: Final = 30_000.0
 
@@ -79,7 +81,7 @@ class RegistryService(HttpService):
         """
         self._broker, self._others = broker, others
         self._port = 0
-        self._partitions = 1
+        self._partitions, self._failures = 1, 0
         self._store = SchemaStore(broker.runtime, broker.cluster_id)
         self._remote: RemoteStore | None = None
         client = HttpClient(network, broker.clock, _FORWARD_MS, own_headers)
@@ -207,7 +209,9 @@ class RegistryService(HttpService):
         if not self._is_open:
             return
         if reason:
-            log.warning("cannot create the topic %s or make it compacted, retrying: %s", TOPIC, reason)
+            self._failures += 1
+            level = logging.WARNING if self._failures > _FAILURES_OF_A_START else logging.INFO
+            log.log(level, "cannot create the topic %s or make it compacted, retrying: %s", TOPIC, reason)
         # Also after a success: the topic may have changed again meanwhile.
         self._retry = self._broker.clock.call_later(_RETRY_MS if reason else _RECHECK_MS, self._prepare_topic)
 
