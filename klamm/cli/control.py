@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 from urllib.parse import quote
@@ -105,7 +106,10 @@ def _post(url: str, settings: Mapping[str, str], name: str, arguments: Mapping[s
     tls = access_from(settings).tls
     if (address := parse_url(url, is_https=False)) is None:
         raise ValueError(f"--url must be such as {_DEFAULT_URL}, not {url!r}")
-    address = address._replace(is_https=address.is_https or tls is not None, path="")
+    secret = re.match(r"/[\w-]{22}(?=/|$)", address.path)  # of `klamm embed`, whose port has no TLS
+    address = address._replace(
+        is_https=address.is_https or (tls is not None and not secret), path=secret[0] if secret else ""
+    )
     authorization = kafka_authorization(settings)
     timeout_s = duration_ms("timeout", arguments.get("timeout", TIMEOUT_S)) / 1000 + _RESPONSE_S
     target, request = f"/control/{quote(name)}", json.dumps(arguments).encode()

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import hmac
 import json
 import logging
 from functools import partial
@@ -52,11 +53,14 @@ _ADMITTED_MAX: Final = 1000
 class ControlPort:
     """`config`: that of a broker, whose listener has the TLS of this port. `hosts`: those of --http-host.
 
-    Raises ConfigError.
+    A `secret` begins all its paths, and takes the place of TLS and users. Raises ConfigError.
     """
 
-    def __init__(self, cluster: Controlled, network: Network, config: BrokerConfig, hosts: Sequence[str] = ()) -> None:
-        self._cluster, self._tls = cluster, _tls_of(config, cluster.clock)
+    def __init__(
+        self, cluster: Controlled, network: Network, config: BrokerConfig, hosts: Sequence[str] = (), secret: str = ""
+    ) -> None:
+        self._cluster, self._tls = cluster, None if secret else _tls_of(config, cluster.clock)
+        self._prefix = secret and f"/{secret}"
         handler = pipeline([_refuse_pages, Sites(hosts=hosts)], self._respond)
         self._server = HttpServer(network, cluster.clock, handler, tls=self._tls)
         self._is_protected = _is_protected(config)
@@ -71,7 +75,7 @@ class ControlPort:
         log.info("controls: %s%s", url, _ROOT)
         if not self._is_protected and address.host not in LOOPBACK_HOSTS and not address.host.startswith("127."):
             log.warning("anyone who reaches port %d can delete all data; --secure requires an administrator", port)
-        return url
+        return url + self._prefix
 
     async def close(self) -> None:
         await self._server.close()
@@ -93,7 +97,11 @@ class ControlPort:
         return reply
 
     async def _serve(self, request: Request) -> Response:
-        if (refusal := await self._refusal(request._replace(body=b""))) is not None:
+        if self._prefix:
+            if not hmac.compare_digest(request.path[: len(self._prefix)].encode(), self._prefix.encode()):
+                return _error(ControlError(403, "this port needs the whole URL that `klamm embed` has printed"))
+            request = request._replace(path=request.path.removeprefix(self._prefix))
+        elif (refusal := await self._refusal(request._replace(body=b""))) is not None:
             return refusal
         root, _, name = request.path.rstrip("/").rpartition("/")
         try:

@@ -12,7 +12,10 @@ from klamm.control.errors import ControlError
 from klamm.control.order import Controlled
 from klamm.launch.spec import SHARED
 from klamm.runtime.clock import SystemClock
+from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.network import TcpNetwork
+from klamm.server.config.addresses import Address
+from klamm.server.config.profiles import DEFAULT_HOST
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -67,18 +70,26 @@ async def _plant(cluster: Controlled, seed: Seed) -> None:
 
 
 async def open_port(
-    plan: ClusterPlan, nodes: Sequence[NodeRunner], cluster: Controlled, resources: AsyncExitStack
+    plan: ClusterPlan,
+    nodes: Sequence[NodeRunner],
+    cluster: Controlled,
+    resources: AsyncExitStack,
+    *,
+    is_private: bool = False,
 ) -> str:
     """Returns its URL. Raises ValueError, OSError."""
     from klamm.control.port import ControlPort
+    from klamm.server.security.node_secret import new_secret
 
-    address, brokers = plan.spec.control_address, [node for node in nodes if "broker" in node.serving.roles]
+    address = Address(DEFAULT_HOST, 0) if is_private else plan.spec.control_address
+    brokers = [node for node in nodes if "broker" in node.serving.roles]
     assert address is not None
     if not brokers:
         raise ValueError("--control needs a node that is a broker; this one is a controller")
     for node in nodes:
         _keep_ports(node)
-    port = ControlPort(cluster, TcpNetwork(), brokers[0].plan.config(), plan.spec.http_hosts)
+    secret = new_secret(SystemEntropy()) if is_private else ""
+    port = ControlPort(cluster, TcpNetwork(), brokers[0].plan.config(), plan.spec.http_hosts, secret)
     resources.push_async_callback(port.close)
     return await port.open(address)
 

@@ -117,6 +117,13 @@ class Runner:
             if self.plan.spec.control is not False:
                 self.control_url = await open_port(self.plan, self.nodes, self.controlled, self._port)
 
+    async def open_private_port(self) -> str:
+        """A control port on this machine with a secret in its URL, which it returns."""
+        from klamm.launch.controlling import open_port
+
+        assert self.controlled is not None
+        return await open_port(self.plan, self.nodes, self.controlled, self._port, is_private=True)
+
     async def start_node(self, node: NodeRunner) -> None:
         """Start a node again, with what controls have set."""
         await (node.start() if self.controlled is None else self.controlled.start_node(node))

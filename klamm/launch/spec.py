@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
@@ -135,6 +136,14 @@ class ClusterSpec(NamedTuple):
             from klamm.faults.rules import broker_rules
 
             broker_rules(self.faults)
+
+    def check_as_arguments(self) -> None:
+        """`check`, with the names of the fields in its messages instead of those of the flags."""
+        try:
+            self.check()
+        except ValueError as error:
+            text = re.sub("--http-(origin|host)", r"http_\1s", str(error))
+            raise ValueError(re.sub(r"--([a-z-]+)", lambda flag: flag[1].replace("-", "_"), text)) from None
 
     def feature_levels(self) -> dict[str, int]:
         """The levels that were chosen, by feature. Raises ValueError."""

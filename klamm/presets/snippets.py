@@ -17,7 +17,7 @@ _TOKENS: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginC
 
 def properties(preset: Preset, bootstrap: str) -> str:
     """For Java clients and Kafka's tools (`--command-config`)."""
-    return "".join(f"{name}={escape_for_java(value)}\n" for name, value in _java_settings(preset, bootstrap).items())
+    return "".join(f"{name}={escape_for_java(value)}\n" for name, value in java_settings(preset, bootstrap).items())
 
 
 def is_klamms(text: str, host: str) -> bool:
@@ -39,11 +39,11 @@ def is_klamms(text: str, host: str) -> bool:
         return False
     files = Files.of(Path()) if "SSL" in protocol else None
     preset = Preset(protocol, mechanism, {}, files, "ssl.keystore.type" in given, token_url)
-    expected = _java_settings(preset, bootstrap)
+    expected = java_settings(preset, bootstrap)
     return list(given) == list(expected) and all(given[name].endswith(value) for name, value in expected.items())
 
 
-def _java_settings(preset: Preset, bootstrap: str) -> dict[str, str]:
+def java_settings(preset: Preset, bootstrap: str) -> dict[str, str]:
     lines = {"bootstrap.servers": bootstrap, "security.protocol": preset.protocol}
     if preset.files is not None:
         lines |= {

@@ -99,6 +99,14 @@ class Background:
     def nodes(self) -> dict[int, NodeStatus]:
         return {node.serving.node_id: NodeStatus(node.plan, node.serving, node.is_ready) for node in self._runner.nodes}
 
+    def ready(self) -> dict[str, Any]:
+        """The content of a ready file."""
+        return self._runner.ready()
+
+    def open_private_port(self) -> str:
+        """The URL of a port for the controls that needs neither TLS nor a user. Raises OSError, ValueError."""
+        return str(self._call(self._runner.open_private_port()))
+
     def start_node(self, node_id: int) -> None:
         """Raises ClusterError."""
         try:

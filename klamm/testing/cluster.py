@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType, TracebackType
@@ -193,12 +192,7 @@ class Cluster(Controls):
             seed=None if seed is None else os.fspath(seed),
             **ports,
         )
-        try:
-            self._spec.check()
-        except ValueError as error:
-            # The names of the arguments, not of the flags.
-            text = re.sub("--http-(origin|host)", r"http_\1s", str(error))
-            raise ValueError(re.sub(r"--([a-z-]+)", lambda flag: flag[1].replace("-", "_"), text)) from None
+        self._spec.check_as_arguments()
         self._spec = self._spec._replace(features=dict(self._spec.features))  # any mapping; a child gets it pickled
         self._process = process
         self._background: Background | Host | None = None

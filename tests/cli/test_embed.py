@@ -1,0 +1,73 @@
+"""`klamm embed`, as the packages of clients/ use it."""
+
+import json
+import os
+import subprocess
+import sys
+import urllib.error
+import urllib.request
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Producer
+
+from klamm.cli.main import main
+
+
+@contextmanager
+def embedded(line, **variables):
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    with subprocess.Popen([sys.executable, "-m", "klamm", "embed"], env=os.environ | variables, **pipes) as process:
+        process.stdin.write(line.encode() + b"\n")
+        process.stdin.flush()
+        yield process, json.loads(process.stdout.readline())
+
+
+def control(url, name, **arguments):
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(f"{url}/control/{name}", json.dumps(arguments).encode()) as response:
+        return json.load(response)
+
+
+def test_a_protected_cluster_has_controls_for_its_program_alone(capsys):
+    options = {"brokers": 3, "secure": "tls,scram,acl", "topics": ["orders"], "registry": True}
+    with embedded(json.dumps(options), KAFKA_NO_SUCH_SETTING="1") as (process, ready):
+        producer = Producer(ready["client_config"])
+        producer.produce("orders", b"tea")
+        assert producer.flush(30) == 0
+        del producer
+        assert [record["value"] for record in control(ready["control"], "records", topic="orders")] == ["tea"]
+        assert {node["pid"] for node in ready["nodes"]} == {ready["nodes"][0]["pid"]} and len(ready["nodes"]) == 3
+        assert ":8081" not in ready["registry"]
+        store = Path(ready["client_properties"]["ssl.truststore.location"])
+        assert store.is_file()
+        for url in ready["control"].rpartition("/")[0], ready["control"][:-1]:
+            with pytest.raises(urllib.error.HTTPError, match="403") as refusal:
+                control(url, "reset")
+            refusal.value.close()
+        assert main(["control", "--url", ready["control"], "node", "kill", "--id", "2"]) == 0
+        assert "not running: 2" in control(ready["control"], "report")["text"]
+        assert process.communicate() == (b"", b"") and process.returncode == 0
+    assert not store.exists()
+
+
+def test_warnings_of_the_start_are_printed():
+    with embedded('{"brokers": 1, "settings": {"zookeeper.connect": "zk:2181"}}') as (process, ready):
+        assert ready["client_properties"] == {"bootstrap.servers": ready["bootstrap_servers"]}
+        assert b"zookeeper.connect" in process.communicate()[1]
+
+
+@pytest.mark.parametrize(
+    ("line", "cause"),
+    [
+        ("", "must be a JSON object"),
+        ('{"broker": 3}', "unknown key 'broker'"),
+        ('{"memory": true, "data_dir": "d"}', "memory cannot be combined with data_dir"),
+        ('{"settings": {"num.partition": 3}}', "num.partitions"),
+    ],
+)
+def test_an_error_is_the_line(line, cause):
+    with embedded(line) as (process, ready):
+        assert list(ready) == ["error"] and cause in ready["error"]
+        assert process.wait() == 1 and process.stderr.read() == b""
