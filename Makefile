@@ -11,7 +11,7 @@ IS_NEW_ENOUGH := "import sys; sys.exit(sys.version_info < (3, 11))"
 TYPES := types-linux types-darwin types-win32
 SOAK := soak-tests soak-seeds soak-mutants soak-compat soak-kills soak-image soak-systems
 
-.PHONY: run test check lint types contracts wheel wheels image compat bench clean soak $(TYPES) $(SOAK)
+.PHONY: run test check lint types contracts wheel wheels archives image compat bench clean soak $(TYPES) $(SOAK)
 
 # The tests start hundreds of processes. Without stored bytecode, each compiles klamm again.
 unexport PYTHONDONTWRITEBYTECODE
@@ -66,6 +66,9 @@ wheel: $(STAMP) ## build the wheel, install it with the lowest versions of its d
 
 wheels: $(STAMP) ## the pure wheel in dist/, and each native one that can be loaded here; see docs/installation.md
 	$(BIN)/python -m compat.features.installation.wheels
+
+archives: $(STAMP) ## the archives with Python in dist/, for four platforms; needs Debian and micromamba
+	$(BIN)/python -m compat.features.installation.archives
 
 image: ## build the container image klamm:8.3.0 and try it; needs Docker or podman
 	$(PYTHON) -m compat.image

@@ -36,8 +36,7 @@ for end in (len(data), len(data) - 1, 1000, 0):
 def build_all(folder: Path) -> dict[Platform, Path]:
     """The wheel that an installer chooses on each platform. Prints a line for each wheel. Raises Failed."""
     folder.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory() as work:
-        pure = Path(shutil.copy(_build(Path(work), {"KLAMM_PURE_PYTHON": "1"}), folder))
+    pure = _pure_wheel(folder)
     print(f"built {pure.name}", flush=True)
     wheels = dict.fromkeys(PLATFORMS, pure)
     for platform in PLATFORMS:
@@ -48,6 +47,20 @@ def build_all(folder: Path) -> dict[Platform, Path]:
         else:
             print(f"built and loaded {wheels[platform].name}", flush=True)
     return wheels
+
+
+def wheel_for(platform: Platform, folder: Path) -> Path:
+    """The native wheel if this machine can load its module, and otherwise the pure one. Raises Failed."""
+    try:
+        return native_wheel(platform, python(platform), folder)
+    except NoPython as reason:
+        print(f"{platform} gets no native code: {reason}", flush=True)
+        return _pure_wheel(folder)
+
+
+def _pure_wheel(folder: Path) -> Path:
+    with tempfile.TemporaryDirectory() as work:
+        return Path(shutil.copy(_build(Path(work), {"KLAMM_PURE_PYTHON": "1"}), folder))
 
 
 def native_wheel(platform: Platform, interpreter: Python, folder: Path) -> Path:
