@@ -34,6 +34,18 @@ def python() -> Path:
     return script
 
 
+def command(program: Path) -> list[str | Path]:
+    """Runs a program for Windows that has no part of that Python on its PATH. Call `python` first."""
+    variables = [f"{name}={text}" for name, text in _environment().items() if name != "WINEPATH"]
+    return [sys.executable, Path(__file__).with_name("wine_process.py"), "env", *variables, "wine", program]
+
+
+def on_linux(path: str) -> str:
+    """A path of a program under wine; one of Linux stays as it is."""
+    drive, colon, rest = path.partition(":")
+    return f"{folder()}/prefix/dosdevices/{drive.lower()}:{rest}".replace("\\", "/") if colon else path
+
+
 def _set_up() -> None:
     place, base = folder(), folder() / "python"
     shutil.rmtree(place, ignore_errors=True)

@@ -1,0 +1,1 @@
+"""The archives with Python, and the packages of clients/ as their users get them."""
