@@ -9,7 +9,7 @@ INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no
 IS_NEW_ENOUGH := "import sys; sys.exit(sys.version_info < (3, 11))"
 
 TYPES := types-linux types-darwin types-win32
-SOAK := soak-tests soak-seeds soak-mutants soak-compat soak-kills soak-image soak-systems
+SOAK := soak-tests soak-seeds soak-mutants soak-compat soak-kills soak-image soak-packages soak-systems
 
 .PHONY: run test check lint types contracts wheel wheels archives image compat bench clean soak $(TYPES) $(SOAK)
 
@@ -100,7 +100,7 @@ soak-mutants: $(STAMP)
 
 soak-compat: $(STAMP)
 	$(BIN)/python -m pytest compat --soak -n 3 --dist loadfile -p no:cacheprovider \
-		--ignore compat/features/image --ignore compat/features/systems
+		--ignore compat/features/image --ignore compat/features/systems --ignore compat/features/packages
 	$(BIN)/python -m pytest compat/features/proxy -p no:cacheprovider --target kafka
 
 soak-kills: $(STAMP)
@@ -111,6 +111,9 @@ soak-kills: $(STAMP)
 
 soak-image: $(STAMP)
 	.ci/image --soak
+
+soak-packages: $(STAMP)
+	$(BIN)/python -m pytest compat/features/packages --soak -p no:cacheprovider
 
 soak-systems: $(STAMP)
 	$(BIN)/python -m compat.installation

@@ -17,7 +17,7 @@ import pytest
 
 from compat.harness.kafka_jars import ROOT
 
-WITH_OWN_TESTS = ("containers.md", "programs.md")
+WITH_OWN_TESTS = ("containers.md",)
 PAGES = [ROOT / "README.md", *sorted(path for path in (ROOT / "docs").glob("*.md") if path.name not in WITH_OWN_TESTS)]
 PRELUDE = """
 set -euo pipefail
