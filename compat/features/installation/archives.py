@@ -149,7 +149,7 @@ def _add_python(platform: Platform, packages: list[_Package], home: Path) -> lis
 
 def _add_libraries(packages: list[_Package], home: Path, folder: Path) -> list[_Package]:
     """A program has the names of its libraries among its bytes, in every format."""
-    patterns = ("lib/*.so.*", "lib/*.[0-9]*.dylib", "Library/bin/*.dll")
+    patterns = ("lib/*.so.*", "lib/*.dylib", "Library/bin/*.dll")
     offered = {
         path.name: (package, path)
         for package in packages
