@@ -44,6 +44,7 @@ def interpreter(name, root):
     if name == "linux-x86_64":
         return [root / "python/bin/python3"]
     emulated = python(archives.TARGETS[name][0]).command
+    run(ROOT / ".ci/need", "/usr/aarch64-linux-gnu/lib/libgcc_s.so.1:libgcc-s1-arm64-cross")
     return (
         [*emulated[:-1], root / "python/bin/python3"]
         if name == "linux-arm64"
