@@ -1,0 +1,166 @@
+package dev.klamm;
+
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+
+/**
+ * The options of a cluster. By default it is one broker on a free port, with its data in memory. Each method returns
+ * a changed copy. klamm checks the values when it starts.
+ */
+public final class Options {
+    final Map<String, Object> fields;
+    final Duration startTimeout;
+
+    public Options() {
+        this(Map.of(), Duration.ofSeconds(60));
+    }
+
+    private Options(Map<String, Object> fields, Duration startTimeout) {
+        this.fields = fields;
+        this.startTimeout = startTimeout;
+    }
+
+    /** They have the ids 1, 2, and so on. */
+    public Options brokers(int count) {
+        return with("brokers", count);
+    }
+
+    /** Separate controllers. Without them, the brokers are the controllers. */
+    public Options controllers(int count) {
+        return with("controllers", count);
+    }
+
+    /** Adds topics that exist from the start, such as "orders:6". */
+    public Options topics(String... topics) {
+        return adding("topics", List.of(topics));
+    }
+
+    /** A file with topics, schemas and records for the start. */
+    public Options seed(Path file) {
+        return with("seed", file);
+    }
+
+    /** Adds a setting of the brokers, such as "num.partitions". */
+    public Options setting(String name, Object value) {
+        return settings(Map.of(name, value));
+    }
+
+    public Options settings(Map<String, ?> settings) {
+        return merging("settings", settings);
+    }
+
+    /** A server.properties. */
+    public Options configFile(Path file) {
+        return with("config_file", file);
+    }
+
+    /** The defaults of the settings: "test" unless another is named. */
+    public Options profile(String name) {
+        return with("profile", name);
+    }
+
+    /** Keeps the data there, not in memory. */
+    public Options dataDir(Path directory) {
+        return with("data_dir", directory);
+    }
+
+    /** Keeps the data in memory even if the settings name a directory. */
+    public Options memory() {
+        return with("memory", true);
+    }
+
+    /** The address on which the brokers listen. */
+    public Options host(String host) {
+        return with("host", host);
+    }
+
+    /** The port of the first broker; the others follow it. */
+    public Options port(int first) {
+        return with("port", first);
+    }
+
+    /** What clients need, such as "tls,scram". {@link Klamm#clientProperties} has their settings. */
+    public Options secure(String kinds) {
+        return with("secure", kinds);
+    }
+
+    /** Where the certificates are kept. */
+    public Options secureDir(Path directory) {
+        return with("secure_dir", directory);
+    }
+
+    /** Runs an HTTP service on a free port. */
+    public Options service(Service service) {
+        return service(service, 0);
+    }
+
+    public Options service(Service service, int port) {
+        return with(service.key(), port);
+    }
+
+    /** Serves the console to other machines, too. */
+    public Options consoleRemote() {
+        return with("console_remote", true);
+    }
+
+    /** Adds web sites whose pages may use the HTTP services. */
+    public Options httpOrigins(String... origins) {
+        return adding("http_origins", List.of(origins));
+    }
+
+    /** Adds names under which browsers reach the HTTP services. */
+    public Options httpHosts(String... hosts) {
+        return adding("http_hosts", List.of(hosts));
+    }
+
+    /** The feature levels of a release of Kafka, such as "3.9". */
+    public Options releaseVersion(String release) {
+        return with("release_version", release);
+    }
+
+    public Options feature(String name, int level) {
+        return merging("features", Map.of(name, level));
+    }
+
+    /** A release of Kafka, or limits such as "Fetch=11". */
+    public Options apiVersions(String limits) {
+        return with("api_versions", limits);
+    }
+
+    /** Adds fault rules for the start, such as "api=Produce,nth=2,do=lose_response". */
+    public Options faults(String... rules) {
+        return adding("faults", List.of(rules));
+    }
+
+    /** Opens a control port for other programs: "9080" or "host:port". */
+    public Options control(String address) {
+        return with("control", address);
+    }
+
+    /** How long the start may take: 60 s by default. */
+    public Options startTimeout(Duration timeout) {
+        return new Options(fields, timeout);
+    }
+
+    private Options with(String name, Object value) {
+        Map<String, Object> changed = new LinkedHashMap<>(fields);
+        changed.put(name, value);
+        return new Options(changed, startTimeout);
+    }
+
+    private Options adding(String name, List<String> items) {
+        List<Object> all = new ArrayList<>((List<?>) fields.getOrDefault(name, List.of()));
+        all.addAll(items);
+        return with(name, all);
+    }
+
+    private Options merging(String name, Map<String, ?> entries) {
+        Map<String, Object> all = new LinkedHashMap<>(Json.object(fields.getOrDefault(name, Map.of())));
+        all.putAll(entries);
+        return with(name, all);
+    }
+}

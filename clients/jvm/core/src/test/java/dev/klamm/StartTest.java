@@ -1,0 +1,79 @@
+package dev.klamm;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.stream.Stream;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.serialization.StringSerializer;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.DisabledOnOs;
+import org.junit.jupiter.api.condition.OS;
+import org.junit.jupiter.api.io.TempDir;
+
+@DisabledOnOs(OS.WINDOWS)
+class StartTest {
+    @TempDir
+    Path folder;
+
+    private static void assertFails(String part, Runnable start) {
+        String message = assertThrows(KlammException.class, start::run).getMessage();
+        assertTrue(message.contains(part), message);
+        assertEquals(List.of(), ProcessHandle.current().children().toList());
+    }
+
+    @Test
+    void allOptionsHaveTheNamesOfTheServer() {
+        Options all = new Options().brokers(2).controllers(1).topics("a").seed(folder).setting("a", 1).memory()
+                .configFile(folder).profile("invalid").dataDir(folder).host("localhost").port(0).secure("tls")
+                .secureDir(folder).consoleRemote().httpOrigins("a").httpHosts("a").releaseVersion("4.0")
+                .feature("a", 1).apiVersions("4.0").faults("a").control("0");
+        Options withServices = Stream.of(Service.values()).reduce(all, Options::service, (one, other) -> other);
+        assertFails("profile: 'invalid'", () -> Klamm.start(withServices)); // names and types are checked first
+    }
+
+    @Test
+    void aProtectedClusterHasPropertiesForClients() throws Exception {
+        Klamm klamm = Klamm.start(new Options().secure("tls,scram").topics("a").topics("b"));
+        try (klamm; var producer = new KafkaProducer<>(
+                klamm.clientProperties(), new StringSerializer(), new StringSerializer())) {
+            assertEquals("SASL_SSL", klamm.clientProperties().get("security.protocol"));
+            producer.send(new ProducerRecord<>("b", "Käse")).get();
+            assertEquals("Käse", klamm.records("b").get(0).valueText());
+            assertEquals(List.of(), klamm.records("a"));
+            assertThrows(IllegalStateException.class, () -> klamm.url(Service.REST));
+        }
+        assertEquals(List.of(), ProcessHandle.current().children().toList());
+        assertThrows(IllegalStateException.class, klamm::bootstrapServers);
+    }
+
+    @Test
+    void anOlderKlammIsExplained() {
+        List<String> older = List.of("sh", "-c", "echo unknown command $0 >&2; exit 2");
+        assertFails("or later. It printed: unknown command embed", () -> new Child(older, new Options()));
+    }
+
+    @Test
+    void aStartHasATimeout() {
+        Options impatient = new Options().startTimeout(Duration.ofMillis(50));
+        assertFails("within 0.05 s", () -> new Child(List.of("sh", "-c", "read one; read two"), impatient));
+    }
+
+    @Test
+    void theVariableComesBeforeThePath() throws IOException {
+        assertFails("install klamm with pip", () -> Executable.command(Map.of("PATH", "" + folder)));
+        Path program = Files.createFile(folder.resolve("klamm"));
+        program.toFile().setExecutable(true);
+        assertEquals(List.of("" + program), Executable.command(Map.of("PATH", "/absent:" + folder)));
+        assertFails("KLAMM_EXECUTABLE names /absent",
+                () -> Executable.command(Map.of("PATH", "" + folder, "KLAMM_EXECUTABLE", "/absent")));
+    }
+}

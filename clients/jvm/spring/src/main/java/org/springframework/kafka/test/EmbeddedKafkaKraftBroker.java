@@ -1,0 +1,16 @@
+package org.springframework.kafka.test;
+
+import dev.klamm.spring.KlammBroker;
+
+/** Takes the place of Spring's class of this name. */
+public class EmbeddedKafkaKraftBroker extends KlammBroker {
+    public EmbeddedKafkaKraftBroker(int count, int partitions, String... topics) {
+        super(count, partitions, topics);
+    }
+
+    @Override
+    public EmbeddedKafkaKraftBroker kafkaPorts(int... ports) {
+        super.kafkaPorts(ports);
+        return this;
+    }
+}
