@@ -1,0 +1,32 @@
+// For Jest: `testEnvironment: "klamm/jest"`.
+"use strict";
+
+const { TestEnvironment } = require("jest-environment-node");
+const { prepare } = require("./lib/command.js");
+const { watcherOf } = require("./lib/watcher.js");
+
+module.exports = class KlammEnvironment extends TestEnvironment {
+  #running = new Map();
+
+  async setup() {
+    await super.setup();
+    watcherOf(this.global);
+    prepare();
+  }
+
+  async handleTestEvent({ name, test }) {
+    if (name === "test_start") this.#running.set(test, watcherOf(this.global).begin());
+    if (!["test_done", "test_skip", "test_todo"].includes(name)) return;
+    const outcome = name !== "test_done" ? "skipped" : test.errors.length > 0 ? "failed" : "passed";
+    const { error, report } = await watcherOf(this.global).end(this.#running.get(test), outcome);
+    for (const text of [error?.message, report]) {
+      if (text) test.errors.push(Object.assign(new Error(text), { stack: text }));
+    }
+  }
+
+  /** A worker of Jest goes on with other files. */
+  async teardown() {
+    await watcherOf(this.global).stopAll();
+    await super.teardown();
+  }
+};

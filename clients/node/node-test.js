@@ -1,0 +1,29 @@
+// For node:test: `import "klamm/node-test"` before the tests of a file.
+"use strict";
+
+const { afterEach, beforeEach } = require("node:test");
+const { prepare } = require("./lib/command.js");
+const { watcherOf } = require("./lib/watcher.js");
+
+const running = new WeakMap();
+
+prepare();
+
+beforeEach((t) => {
+  running.set(t, watcherOf().begin());
+  // Some releases of Node omit afterEach after t.skip().
+  t.after(() => running.has(t) && watcherOf().end(running.get(t), "skipped"));
+});
+
+afterEach((t) => {
+  const test = running.get(t);
+  running.delete(t);
+  // This hook comes last, since one that throws keeps the later ones from closing their clients.
+  t.after(async () => {
+    const { error, report } = await watcherOf().end(test, t.error ? "failed" : "passed");
+    for (const line of report ? report.split("\n") : []) t.diagnostic(line);
+    if (error) throw error;
+  });
+  // If an earlier one throws, the test ends without it.
+  t.signal.addEventListener("abort", () => watcherOf().end(test, "skipped"));
+});

@@ -1,0 +1,25 @@
+// Each runner shows the report of a failed test, and fails a test whose rule never applied.
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { test } from "node:test";
+
+const jest = { testEnvironment: "./jest.js", testMatch: ["**/runners/jest.js"], testTimeout: 240_000, transform: {} };
+const RUNNERS = {
+  "node:test": [["--test-reporter=tap", "test/runners/node.mjs"], /# pass 2\n# fail 2\n/],
+  Jest: [["node_modules/jest/bin/jest.js", "--config", JSON.stringify(jest)], /2 failed, 1 skipped, 2 passed/],
+  Vitest: [["node_modules/vitest/vitest.mjs", "run", "--dir=test/runners", "--testTimeout=240000"], /2 failed \| 2 passed/],
+};
+
+for (const [name, [args, counts]] of Object.entries(RUNNERS)) {
+  test(name, () => {
+    const env = { ...process.env, NODE_TEST_CONTEXT: undefined, FORCE_COLOR: undefined, NO_COLOR: "1" };
+    const { status, stdout, stderr } = spawnSync(process.execPath, args, { cwd: new URL("..", import.meta.url), env, timeout: 300_000 });
+    const output = `${stdout}${stderr}`;
+    assert.equal(status, 1, output);
+    assert.match(output, counts);
+    assert.equal(output.match(/what klamm saw/g)?.length, 2, output);
+    assert.match(output, /fault rules:[\s#]+fault 1 \(own\) never applied/);
+    assert.match(output, /fault rules:[\s#]+fault 2 \(unused\) never applied/);
+    assert.doesNotMatch(output, /earlier/);
+  });
+}

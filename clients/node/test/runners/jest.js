@@ -1,0 +1,12 @@
+/* global jest, test */
+"use strict";
+
+const { start } = require("klamm");
+
+function fakeTimers() {
+  jest.useFakeTimers();
+  return () => jest.useRealTimers();
+}
+
+test.skip("is skipped", () => {});
+require("./cases.js")({ test, start, fakeTimers });

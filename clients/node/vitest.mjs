@@ -1,0 +1,16 @@
+// For Vitest: `setupFiles: ["klamm/vitest"]`, or `import "klamm/vitest"` in a file of tests.
+import { beforeEach } from "vitest";
+import { prepare } from "./lib/command.js";
+import { watcherOf } from "./lib/watcher.js";
+
+prepare();
+
+beforeEach(({ task, onTestFinished }) => {
+  const test = watcherOf().begin();
+  onTestFinished(async () => {
+    const outcome = { pass: "passed", fail: "failed" }[task.result?.state] ?? "skipped";
+    const { error, report } = await watcherOf().end(test, outcome);
+    if (report) console.error(report);
+    if (error) throw error;
+  });
+});
