@@ -1,0 +1,255 @@
+// Package klamm starts a Kafka-compatible cluster for a test, and controls it.
+//
+//	cluster := klamm.Start(t)
+//	client, err := kgo.NewClient(kgo.SeedBrokers(cluster.BootstrapServers()...))
+//
+// It runs the program that the variable KLAMM_EXECUTABLE names, or else the klamm on PATH.
+// That process ends with the test's process, also if that is killed.
+package klamm
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// Version is the release of klamm that this package belongs to.
+const Version = "0.2.0"
+
+const (
+	startTimeout = 2 * time.Minute
+	stopTimeout  = 30 * time.Second
+)
+
+// A Cluster is a running klamm. Its methods can be called from any goroutine.
+type Cluster struct {
+	ready   ready
+	client  *http.Client
+	process *exec.Cmd
+	input   io.Closer
+	closing sync.Once
+
+	mu       sync.Mutex
+	watching int    // the number of tests that run
+	rules    []rule // those that have not been checked
+}
+
+type rule struct {
+	id       FaultID
+	isOfTest bool
+}
+
+// ready is the line that "klamm embed" prints.
+type ready struct {
+	Services
+	BootstrapServers string            `json:"bootstrap_servers"`
+	ClusterID        string            `json:"cluster_id"`
+	ClientConfig     map[string]string `json:"client_config"`
+	Nodes            []Node
+	Control, Error   string
+}
+
+// Services has the URLs of the services that are switched on: one for each broker, separated by commas.
+type Services struct {
+	Registry, Rest, Metrics, Console, HTTP string
+}
+
+// A Node is a broker, a controller, or both. All nodes are in one process.
+type Node struct {
+	ID, PID int
+	Address string
+	Roles   []string
+}
+
+// Start starts a cluster that ends with the test, and calls [Cluster.Watch]. It takes at most one Options.
+func Start(t testing.TB, options ...Options) *Cluster {
+	t.Helper()
+	var chosen Options
+	if len(options) > 1 {
+		t.Fatal("klamm: Start takes at most one Options")
+	} else if len(options) == 1 {
+		chosen = options[0]
+	}
+	c, err := Launch(context.Background(), chosen)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := c.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	for i := range c.rules {
+		c.rules[i].isOfTest = true
+	}
+	c.watch(t, time.UnixMilli(0))
+	return c
+}
+
+// Launch starts a cluster without a test, as in TestMain. The context only limits the start.
+func Launch(ctx context.Context, options Options) (*Cluster, error) {
+	program, err := executable()
+	if err != nil {
+		return nil, err
+	}
+	spec, err := json.Marshal(options)
+	if err != nil {
+		return nil, err
+	}
+	// A transport of its own has no proxy, and tests do not replace it.
+	c := &Cluster{process: exec.Command(program, "embed"), client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
+	c.process.Stderr = os.Stderr
+	input, inputErr := c.process.StdinPipe()
+	output, outputErr := c.process.StdoutPipe()
+	if err = errors.Join(inputErr, outputErr); err == nil {
+		err = c.process.Start()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("klamm: cannot run %s: %w", program, err)
+	}
+	c.input = input
+	lines := make(chan []byte, 1)
+	go func() {
+		_, _ = input.Write(append(spec, '\n')) // if this fails, no line comes
+		line, _ := bufio.NewReader(output).ReadBytes('\n')
+		lines <- line
+	}()
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(options.StartTimeout, startTimeout))
+	defer cancel()
+	select {
+	case <-ctx.Done():
+		_ = c.end(0)
+		return nil, fmt.Errorf("klamm: the cluster was not ready in time (StartTimeout): %w", ctx.Err())
+	case line := <-lines:
+		if json.Unmarshal(line, &c.ready) != nil || c.ready.Control == "" {
+			_ = c.end(stopTimeout)
+			cause := fmt.Sprintf(`%s ended with %v before the cluster was ready; it needs the command "klamm embed"`, program, c.process.ProcessState)
+			return nil, fmt.Errorf("klamm did not start: %s", cmp.Or(c.ready.Error, cause))
+		}
+	}
+	for i := range options.Faults {
+		c.added(FaultID(i + 1))
+	}
+	return c, nil
+}
+
+func executable() (string, error) {
+	named := os.Getenv("KLAMM_EXECUTABLE")
+	program, err := exec.LookPath(cmp.Or(named, "klamm"))
+	if err != nil && named != "" {
+		return "", fmt.Errorf("klamm: KLAMM_EXECUTABLE names no program: %w", err)
+	} else if err != nil {
+		return "", fmt.Errorf("klamm: found no klamm to start: unpack klamm-%s-PLATFORM.zip and add its folder to PATH, "+
+			"install the Python package klamm, or set KLAMM_EXECUTABLE (%w)", Version, err)
+	}
+	return program, nil
+}
+
+// BootstrapServers returns the addresses of the brokers.
+func (c *Cluster) BootstrapServers() []string { return strings.Split(c.ready.BootstrapServers, ",") }
+
+// ClientConfig returns the settings for a client, with the names of librdkafka.
+func (c *Cluster) ClientConfig() map[string]string { return maps.Clone(c.ready.ClientConfig) }
+
+// ID returns the cluster's id.
+func (c *Cluster) ID() string { return c.ready.ClusterID }
+
+// Nodes returns the nodes as they were at the start.
+func (c *Cluster) Nodes() []Node { return slices.Clone(c.ready.Nodes) }
+
+// Services returns the URLs of the HTTP services.
+func (c *Cluster) Services() Services { return c.ready.Services }
+
+// Watch is for a test that shares a cluster. At its end, it fails if a rule was added and never applied.
+// If it has failed, its log gets what the brokers saw since this call.
+func (c *Cluster) Watch(t testing.TB) {
+	t.Helper()
+	c.watch(t, time.Now().Add(-time.Millisecond))
+}
+
+func (c *Cluster) watch(t testing.TB, since time.Time) {
+	t.Helper()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.watching++
+	t.Cleanup(func() {
+		t.Helper()
+		c.mu.Lock()
+		c.watching--
+		due := c.take(func(r rule) bool { return r.isOfTest && c.watching == 0 }) // else it can be another test's
+		c.mu.Unlock()
+		if err := c.check(due); err != nil && !t.Skipped() {
+			t.Error(err)
+		}
+		if !t.Failed() {
+			return
+		}
+		if report, err := c.Report(context.Background(), since); err != nil {
+			t.Log(err)
+		} else if report.Text != "" {
+			t.Logf("what klamm saw\ncluster %s\n%s", c.ready.BootstrapServers, report.Text)
+		}
+	})
+}
+
+// Close ends the cluster. It returns an error if a rule never applied, or klamm has crashed. Later calls return nil.
+func (c *Cluster) Close() (err error) {
+	c.closing.Do(func() {
+		c.mu.Lock()
+		due := c.take(func(rule) bool { return true })
+		c.mu.Unlock()
+		err = errors.Join(c.check(due), c.end(stopTimeout))
+	})
+	return err
+}
+
+func (c *Cluster) end(patience time.Duration) error {
+	_ = c.input.Close()
+	defer time.AfterFunc(patience, func() { _ = c.process.Process.Kill() }).Stop()
+	if err := c.process.Wait(); err != nil {
+		return fmt.Errorf("klamm ended with %w", err)
+	}
+	return nil
+}
+
+func (c *Cluster) added(id FaultID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.rules = append(c.rules, rule{id, c.watching > 0})
+}
+
+// take removes the rules that are due. The caller holds the lock.
+func (c *Cluster) take(isDue func(rule) bool) (due []FaultID) {
+	for _, r := range c.rules {
+		if isDue(r) {
+			due = append(due, r.id)
+		}
+	}
+	c.rules = slices.DeleteFunc(c.rules, isDue)
+	return due
+}
+
+// check returns an error for the rules that never applied.
+func (c *Cluster) check(ids []FaultID) (failures error) {
+	for _, id := range ids {
+		state, err := c.WaitForFault(context.Background(), id, 0)
+		if err == nil && state.Hits+state.HitsBeforeReset == 0 && !state.IsOptional {
+			failures = errors.Join(failures, errors.New(state.Text))
+			_, _ = c.Clear(context.Background(), id) // or it would strike the next test
+		}
+	}
+	return failures
+}

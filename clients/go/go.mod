@@ -1,0 +1,3 @@
+module klamm.dev/klamm/clients/go
+
+go 1.22
