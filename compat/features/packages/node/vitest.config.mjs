@@ -1,0 +1,1 @@
+export default { test: { setupFiles: ["klamm/vitest"], include: ["vitest.test.mjs"] } };

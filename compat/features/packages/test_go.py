@@ -1,0 +1,63 @@
+"""The module of clients/go in a project of its own, with the unpacked archive on PATH. `-s` shows the figures."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from compat.features.installation.programs import run
+from compat.harness.kafka_jars import ROOT
+from klamm import __version__
+from klamm.control.table import CONTROLS
+from klamm.faults.rules import KEYS
+from klamm.launch.spec import ClusterSpec
+
+MODULE = ROOT / "clients/go"
+
+
+def test_it_has_the_version_and_all_options_and_controls():
+    assert f'const Version = "{__version__}"' in (MODULE / "cluster.go").read_text()
+    tags = re.findall(r'json:"(\w+)', (MODULE / "options.go").read_text())
+    assert {*tags, "restart", "ms"} == {*ClusterSpec._fields, *KEYS}
+    assert set(re.findall(r'\(ctx, (?:c, )?"(\w+)"', (MODULE / "controls.go").read_text())) == set(CONTROLS)
+
+
+@pytest.fixture(scope="module")
+def project(archive, without_python, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("go")
+    run("unzip", "-q", archive, "-d", folder)
+    shutil.copytree(MODULE, folder / "klamm-go")
+    shop = shutil.copytree(Path(__file__).with_name("go"), folder / "shop")
+    run("go", "mod", "edit", "-replace=klamm.dev/klamm/clients/go=../klamm-go", cwd=shop)
+    place = {"cwd": shop, "env": without_python | {"PATH": f"{without_python['PATH']}:{folder / archive.stem}"}}
+    subprocess.run(["go", "test", "-c"], check=True, **place)
+    return place
+
+
+@pytest.mark.soak
+@pytest.mark.needs("go", "unzip")
+@pytest.mark.timeout(1200)
+class TestProject:
+    def test_a_first_record_and_three_recipes(self, project):
+        subprocess.run(["./shop.test", "-test.v", "-test.skip=Timed"], check=True, **project)
+
+    def test_the_time_to_the_first_record(self, project):
+        output = subprocess.check_output(["./shop.test", "-test.run=Timed", "-test.count=5"], text=True, **project)
+        times = sorted(json.loads(line)["ms"] for line in output.splitlines()[:-1])
+        print(f"first record after {times} ms, load {os.getloadavg()[0]:.0f}")
+        assert len(times) == 5
+
+    def test_ten_at_once_are_killed_and_leave_nothing(self, project):
+        place = project | {"env": project["env"] | {"STAY": "1"}, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+        tests = [subprocess.Popen(["./shop.test", "-test.run=Timed"], **place) for _ in range(10)]
+        try:
+            assert len({json.loads(test.stdout.readline())["pid"] for test in tests}) == 10
+        finally:
+            for test in tests:
+                test.kill()
+        # klamm has the standard error of its test, so this waits for its end.
+        assert [test.communicate(timeout=120) for test in tests] == [(b"", b"")] * 10

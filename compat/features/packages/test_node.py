@@ -1,0 +1,108 @@
+"""The package of clients/node in a project of its own, from its tarballs and without Python. `-s` shows the figures."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from compat.features.installation.programs import run
+from compat.harness.kafka_jars import ROOT
+from klamm import __version__
+from klamm.control.table import CONTROLS
+from klamm.faults.rules import KEYS
+from klamm.launch.spec import ClusterSpec
+
+PACKAGE = ROOT / "clients/node"
+READ_ONLY = ["--mount", "--map-root-user", "sh", "-c", '"$0" --bind -o ro "$1" "$1" && shift && exec "$@"']
+
+
+def members(interface):
+    body = re.search(rf"^export interface {interface} .*?^}}", (PACKAGE / "index.d.ts").read_text(), re.M | re.S)[0]
+    return {re.sub("[A-Z]", r"_\g<0>", name).lower() for name in re.findall(r"^  (\w+)[?(]", body, re.M)}
+
+
+def test_it_has_the_version_and_all_options_and_controls():
+    assert json.loads((PACKAGE / "package.json").read_text())["version"] == __version__
+    assert members("Options") ^ set(ClusterSpec._fields) == {"restart", "start_timeout"}
+    assert members("RuleKeys") ^ KEYS == {"do"}
+    assert members("Cluster") ^ set(CONTROLS) == {"control", "stop"}
+
+
+@pytest.fixture(scope="module")
+def shop(archive, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("node")
+    for file in archive, Path(f"{archive}.files"):
+        shutil.copy(file, folder)
+    run("node", PACKAGE / "pack.js", folder)
+    shop = shutil.copytree(Path(__file__).with_name("node"), folder / "a shöp")
+    install = ["npm", "install", "--ignore-scripts", "--no-audit", "--no-fund"]
+    run(*install, "--prefer-offline", cwd=shop)
+    run(*install, "--offline", "--save-dev", *folder.glob("*.tgz"), cwd=shop)
+    return shop
+
+
+@pytest.fixture
+def project(shop, without_python, tmp_path):
+    """With an empty cache."""
+    (tmp_path / "cache").mkdir()
+    return {"cwd": shop, "env": without_python | {"KLAMM_CACHE": str(tmp_path / "cache"), "TMPDIR": str(tmp_path)}}
+
+
+def first_record_ms(project, *prefix):
+    return json.loads(subprocess.check_output([*prefix, "node", "timed.mjs"], **project))["ms"]
+
+
+def sizes(cache):
+    files = [path for path in cache.rglob("*") if path.is_file()]
+    return {"/".join(path.relative_to(cache).parts[2:]): path.stat().st_size for path in files}
+
+
+def listed(archive):
+    rows = [line.split(" ", 2) for line in Path(f"{archive}.files").read_text().splitlines()]
+    return {name: int(size) for size, _, name in rows}
+
+
+@pytest.mark.soak
+@pytest.mark.needs("node", "npm", "unshare")
+@pytest.mark.timeout(1200)
+class TestProject:
+    def test_a_first_record_and_three_recipes_in_the_runners(self, project):
+        subprocess.run(["node", "--test", "first.test.mjs", "recipes.test.mjs"], check=True, **project)
+        subprocess.run(["node_modules/.bin/jest"], check=True, **project)
+        subprocess.run(["node_modules/.bin/vitest", "run"], check=True, **project)
+
+    def test_the_time_to_the_first_record(self, project):
+        first, *later = (first_record_ms(project) for _ in range(6))
+        print(f"first record after {first} ms with unpacking, then {sorted(later)} ms, load {os.getloadavg()[0]:.0f}")
+
+    def test_ten_at_once_on_an_empty_cache_are_killed_and_leave_nothing(self, project, archive, tmp_path):
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+        tests = [subprocess.Popen(["node", "timed.mjs", "stay"], **project, **pipes) for _ in range(10)]
+        try:
+            lines = [json.loads(test.stdout.readline()) for test in tests]
+        finally:
+            for test in tests:
+                test.kill()
+        print(f"the last of ten had its record after {max(line['ms'] for line in lines)} ms")
+        # klamm has the standard error of its test, so this waits for its end.
+        assert [test.communicate(timeout=120) for test in tests] == [(b"", b"")] * 10
+        assert sizes(tmp_path / "cache") == listed(archive)
+
+    def test_a_cache_that_is_read_only_or_half_unpacked(self, project, archive, tmp_path):
+        cache = tmp_path / "cache"
+        read_only = [shutil.which("unshare"), *READ_ONLY, shutil.which("mount"), cache]
+        first_record_ms(project)
+        first_record_ms(project, *read_only)
+        assert not list(tmp_path.glob("klamm-*/archives"))
+        files = sorted(path for path in cache.rglob("*") if path.is_file())
+        for path in files[::2]:
+            path.unlink()
+        os.truncate(max(files[1::2], key=os.path.getsize), 1000)
+        first_record_ms(project, *read_only)
+        assert [sizes(path.parent) for path in tmp_path.glob("klamm-*/archives")] == [listed(archive)]
+        first_record_ms(project)
+        assert sizes(cache) == listed(archive)
