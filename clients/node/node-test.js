@@ -15,15 +15,17 @@ beforeEach((t) => {
   t.after(() => running.has(t) && watcherOf().end(running.get(t), "skipped"));
 });
 
-afterEach((t) => {
+afterEach(async (t) => {
   const test = running.get(t);
   running.delete(t);
-  // This hook comes last, since one that throws keeps the later ones from closing their clients.
-  t.after(async () => {
+  const end = async () => {
     const { error, report } = await watcherOf().end(test, t.error ? "failed" : "passed");
     for (const line of report ? report.split("\n") : []) t.diagnostic(line);
     if (error) throw error;
-  });
+  };
+  if (t.error) return end();
+  // A hook that throws keeps the later ones from closing their clients, so this one comes last.
+  t.after(end);
   // If an earlier one throws, the test ends without it.
   t.signal.addEventListener("abort", () => watcherOf().end(test, "skipped"));
 });
