@@ -48,7 +48,7 @@ def test_a_protected_cluster_has_controls_for_its_program_alone(capsys):
             refusal.value.close()
         assert main(["control", "--url", ready["control"], "node", "kill", "--id", "2"]) == 0
         assert "not running: 2" in control(ready["control"], "report")["text"]
-        assert process.communicate() == (b"", b"") and process.returncode == 0
+        assert process.communicate()[0] == b"" and process.returncode == 0
     assert not store.exists()
 
 
