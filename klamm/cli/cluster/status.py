@@ -108,7 +108,7 @@ def _left_to_move(state: ClusterState, software: Mapping[int, Software], left: R
         return f"{counted(partitions, 'partition')} and {counted(voters, 'voter')} on {nodes_text(ids, software)}"
 
     if left is not None:
-        return f"hand-over: {has(left.nodes)} are left to move; `klamm cluster hand-over` continues it"
+        return f"hand-over: {has(left.nodes)} are left to move; the same command continues it"
     kinds = sorted(set(software.values()))
     return "; ".join(has([node_id for node_id in software if software[node_id] == kind]) for kind in kinds)
 
