@@ -81,8 +81,8 @@ class Programs:
         self.environ = environ | {"KLAMM_CACHE": str(self.cache)}
 
     def start(self, **options):
-        command = ["java", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", f"-Djava.io.tmpdir={self.folder}/tmp"]
-        command += ["-cp", "test-classes:*", "shop.FirstRecord"]
+        command = [Path(shutil.which("java")).resolve(), "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]
+        command += [f"-Djava.io.tmpdir={self.folder}/tmp", "-cp", "test-classes:*", "shop.FirstRecord"]
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
         return self.running.enter_context(
             subprocess.Popen(command, cwd=self.folder, env=self.environ, **pipes, **options)

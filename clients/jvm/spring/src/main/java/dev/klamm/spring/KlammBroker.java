@@ -62,9 +62,9 @@ public class KlammBroker implements EmbeddedKafkaBroker {
         if (klamm == null) {
             klamm = Klamm.start(options());
             servers = klamm.bootstrapServers();
-            System.setProperty(SPRING_EMBEDDED_KAFKA_BROKERS, servers);
+            System.setProperty(SPRING_EMBEDDED_KAFKA_BROKERS, getBrokersAsString());
             if (brokerListProperty != null) {
-                System.setProperty(brokerListProperty, servers);
+                System.setProperty(brokerListProperty, getBrokersAsString());
             }
         }
     }

@@ -84,7 +84,7 @@ class KlammBrokerTest {
         assertThrows(IllegalArgumentException.class, () -> broker.kafkaPorts(port, port + 2));
         broker.kafkaPorts(port, port + 1).brokerListProperty("servers").afterPropertiesSet();
         try {
-            assertEquals("127.0.0.1:" + port + ",127.0.0.1:" + (port + 1), System.getProperty("servers"));
+            assertEquals("localhost:" + port + ",localhost:" + (port + 1), System.getProperty("servers"));
             assertEquals(List.of(1, 2), ids(broker));
         } finally {
             broker.destroy();
@@ -93,10 +93,11 @@ class KlammBrokerTest {
 
     @Test
     void listenersFixThePort() {
-        String address = "localhost:" + freePorts();
+        int port = freePorts();
+        String address = "localhost:" + port;
         for (String listeners : List.of("PLAINTEXT://%s", "EXTERNAL://%s,CONTROLLER://localhost:0")) {
             var broker = new EmbeddedKafkaZKBroker(1).brokerProperty("listeners", listeners.formatted(address));
-            broker.afterPropertiesSet();
+            broker.kafkaPorts(listeners.startsWith("PLAINTEXT") ? port : 0).afterPropertiesSet();
             try {
                 broker.addTopics("orders");
                 assertEquals(address, System.getProperty("spring.embedded.kafka.brokers"));
