@@ -28,7 +28,8 @@ import org.springframework.kafka.test.EmbeddedKafkaZKBroker;
 import org.springframework.kafka.test.context.EmbeddedKafka;
 import org.springframework.kafka.test.utils.KafkaTestUtils;
 
-@EmbeddedKafka(topics = "orders", partitions = 3, brokerProperties = {"log.dir=unused", "log.retention.hours=1"})
+@EmbeddedKafka(topics = "orders", partitions = 3, adminTimeout = 60,
+        brokerProperties = {"log.dir=unused", "log.retention.hours=1"})
 class KlammBrokerTest {
     private static List<Integer> ids(EmbeddedKafkaBroker broker) {
         return KlammBroker.of(broker).nodes().stream().map(Klamm.Node::id).toList();
