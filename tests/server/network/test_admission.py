@@ -32,6 +32,7 @@ class _Watched:
     def __init__(self, network: WatchedNetwork, listening: Listening) -> None:
         self._network, self._listening = network, listening
         self.port, self.close = listening.port, listening.close
+        self.pause, self.resume = listening.pause, listening.resume
 
     async def serve(self) -> None:
         node = self._network.node
