@@ -92,7 +92,8 @@ def test_every_port(tmp_path, kinds, brokers):
         avro = {**headers, "content-type": "application/vnd.kafka.avro.v2+json"}
         for number, url in enumerate(services):
             body = json.dumps({"value_schema": '"int"', "records": [{"value": number}]}).encode()
-            assert fetch(f"{url}/topics/t", context, avro, body)[0] == 200
+            status, response = fetch(f"{url}/topics/t", context, avro, body)
+            assert status == 200, response
         for url in services:
             lines = fetch(f"{url}/topics/t/records", context, headers)[1].splitlines()
             assert [json.loads(line)["value"] for line in lines] == list(range(brokers))
