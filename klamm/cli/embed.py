@@ -51,7 +51,7 @@ def run(args: argparse.Namespace) -> int:
             return 1
         print(json.dumps(ready), file=output, flush=True)
         with contextlib.suppress(KeyboardInterrupt):
-            while sys.stdin.buffer.read1():  # type: ignore[attr-defined]
+            while sys.stdin.buffer.readline():
                 pass
     return 0
 
