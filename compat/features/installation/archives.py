@@ -188,7 +188,7 @@ def _installed(folder: Path) -> Iterator[_Package]:
     for info in sorted(folder.glob("*.dist-info")):
         (metadata,) = (each.metadata for each in distributions(name=info.name.split("-")[0], path=[str(folder)]))
         classes = [each.rpartition(" :: ")[2] for each in metadata.get_all("Classifier", []) if each[:7] == "License"]
-        licence = metadata.get("License-Expression") or ", ".join(classes) or metadata["License"].splitlines()[0]
+        licence = ", ".join(metadata.get_all("License-Expression", classes)) or metadata["License"].splitlines()[0]
         names = ("licen[cs]e*", "copying*", "notice*", "authors*")
         texts = [path for path in info.rglob("*") if any(fnmatch.fnmatch(path.name.lower(), name) for name in names)]
         yield _Package(metadata["Name"], metadata["Version"], licence, texts, info)
