@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 FORWARDED: Final = "x-forward"
 """The header of forwarded requests, as in Confluent's registry. They are not forwarded again."""
-SENDER: Final = "x-klamm-node"
+SENDER: Final = "x-klamm-sender"
 """The node that has forwarded a request. If the leader is on the same machine, the guessed port can be its own."""
 ABSENT_MS: Final = 30_000.0
 """For how long a leader is assumed to have no registry, unless the leader epoch changes."""

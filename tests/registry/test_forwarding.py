@@ -53,7 +53,7 @@ def test_others_forward() -> None:
     node = Node(OTHER)
     response = node.request(accept="a")
     ((host, port, request, reply),) = node.client.sent
-    assert (host, port, request.headers) == ("other", 8081, {"accept": "a", "x-forward": "true", "x-klamm-node": "1"})
+    assert (host, port, request.headers) == ("other", 8081, {"accept": "a", "x-forward": "true", "x-klamm-sender": "1"})
     reply.resolve(Response(409, b"from there"))
     assert isinstance(response, Reply)
     assert response.result() == Response(409, b"from there")
