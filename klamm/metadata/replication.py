@@ -6,6 +6,7 @@ Separate from `metadata_log.py` because a single node has to start fast and neve
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
@@ -50,6 +51,9 @@ _UNREACHABLE = (errors.NETWORK_EXCEPTION, errors.REQUEST_TIMED_OUT)
 """The errors of lost connections and timeouts, which are BROKER_NOT_AVAILABLE for Kafka's replicas."""
 _REFUSED = "%s:%d refuses requests of this node: super.users must contain its user (User:ANONYMOUS for PLAINTEXT)"
 _PART_SUFFIX = ".part"
+_READ_ERROR_PAUSE_MS = 500.0
+_READ_ERROR_INTERVAL_MS = 30_000.0
+"""The shortest time between two log lines about failed reads."""
 
 
 class MetadataReplication:
@@ -75,6 +79,7 @@ class MetadataReplication:
         self._request_id = 0
         self._refused_by: set[Node] = set()
         """Replicas that were logged for it."""
+        self._next_read_error_ms = -math.inf
         self._part: File | None = None
         self._loaded: tuple[OffsetAndEpoch, Snapshot] | None = None
 
@@ -196,19 +201,20 @@ class MetadataReplication:
                 if offset < end_offset:
                     data = self._log.read(offset, max_bytes, min_one=True, max_offset=end_offset, copied=True).data
             elif isinstance(value, m.FetchSnapshotResponse) and isinstance(value.data, m.ReadSnapshot):
-                data = self._read_snapshot(value.data)
+                part = value.data
+                data = self._log.log_dir.disk.read_part(self._path(part.snapshot_id), part.position, part.max_bytes)
         except (KafkaError, OSError) as error:
-            _logger.error("cannot read the metadata log for another replica: %s", error)
-            reply.resolve(KafkaError(errors.KAFKA_STORAGE_ERROR))
+            self._read_failed(reply, error)
             return
         reply.resolve(wire.response_message(value, data))
 
-    def _read_snapshot(self, part: m.ReadSnapshot) -> bytes:
-        file = self._log.log_dir.disk.open(self._path(part.snapshot_id))
-        try:
-            return file.pread(part.max_bytes, part.position)
-        finally:
-            file.close()
+    def _read_failed(self, reply: Reply[Message], error: Exception) -> None:
+        """Fail a fetch after a pause, because the other replica retries at once and the error may last."""
+        clock = self._channels.clock
+        if (now_ms := clock.monotonic_ms()) >= self._next_read_error_ms:
+            self._next_read_error_ms = now_ms + _READ_ERROR_INTERVAL_MS
+            _logger.error("cannot read the metadata log for another replica: %s", error)
+        clock.call_later(_READ_ERROR_PAUSE_MS, lambda: reply.resolve(KafkaError(errors.KAFKA_STORAGE_ERROR)))
 
     # -- the follower's log --
 

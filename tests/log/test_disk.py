@@ -189,9 +189,12 @@ def test_modification_times(place: tuple[Disk, str]) -> None:
 @pytest.mark.posix("files are not made read-only")
 def test_a_protected_file_can_be_read_and_removed(place: tuple[Disk, str]) -> None:
     disk, root = place
-    disk.write_atomic(f"{root}/a", b"1")
+    disk.write_atomic(f"{root}/a", b"123")
     disk.protect(f"{root}/a")
-    assert disk.read(f"{root}/a") == b"1"
+    assert (disk.read(f"{root}/a"), disk.read_part(f"{root}/a", 1, 5)) == (b"123", b"23")
+    if isinstance(disk, FaultyDisk):
+        with pytest.raises(PermissionError):
+            disk.open(f"{root}/a")
     if isinstance(disk, RealDisk):
         assert os.stat(f"{root}/a").st_mode & 0o777 == 0o400
     disk.remove(f"{root}/a")

@@ -78,7 +78,7 @@ class Faults:
                     path += "/" + draw.choice(names + folders * 3)
                 if not machine.disk.is_directory(path) and machine.disk.exists(path):
                     self.cluster.note("held", machine.name, path)
-                    self.cluster.loop.call_later(draw.uniform(0, 2), machine.disk.open(path).close)
+                    self.cluster.loop.call_later(draw.uniform(0, 2), machine.disk.open_read_only(path).close)
 
     async def _carry_out(self, fault: Fault, machine: Machine) -> None:
         kind, lasts_s = fault.kind, fault.lasts_ms / 1000

@@ -15,7 +15,7 @@ import os
 import stat
 import threading
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import Final, Protocol, TypeAlias
 
 from klamm.system.calls import SYSTEM
@@ -113,12 +113,19 @@ class Disk(Protocol):
 
     def read(self, path: str) -> bytes: ...
 
+    def read_part(self, path: str, position: int, size: int) -> bytes:
+        """Read up to `size` bytes at `position`. Unlike `open`, this needs no permission to write the file."""
+        ...
+
     def write_atomic(self, path: str, data: bytes) -> None:
         """Replace a file: after a crash it has either the old or the new content. Syncs the file and its directory."""
         ...
 
     def protect(self, path: str) -> None:
-        """Make a file read-only, as Kafka does with its snapshots (mode 0400). Does not sync."""
+        """Make a file read-only, as Kafka does with its snapshots (mode 0400). Does not sync.
+
+        Only root can `open` the file afterwards, so use `read` or `read_part`.
+        """
         ...
 
     def rename(self, source: str, target: str, *, wait: bool = True) -> None:
@@ -289,6 +296,10 @@ class RealDisk:
         finally:
             DESCRIPTORS.close(fd)
         return b"".join(parts)
+
+    def read_part(self, path: str, position: int, size: int) -> bytes:
+        with closing(RealFile(path, DESCRIPTORS.open(path, os.O_RDONLY))) as file:
+            return file.pread(size, position)
 
     def write_atomic(self, path: str, data: bytes) -> None:
         temporary = path + ".tmp"

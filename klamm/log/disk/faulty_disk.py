@@ -1,7 +1,8 @@
 """A file system in memory that fails like real ones, for tests: it loses power, fills up, returns errors, flips bits.
 
 Its behaviour depends only on the seed and the order of the calls. A power cut loses, keeps or tears unsynced writes
-(`unsynced.py`). Everything else behaves like `disk.RealDisk`. Safe to use from several threads.
+(`unsynced.py`). Everything else behaves like `disk.RealDisk` for a user who is not root. Safe to use from several
+threads.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import os
 import threading
 import weakref
 from collections.abc import Callable
+from contextlib import closing
 from typing import Final
 
 from klamm.log.disk.disk import Buffer, File, Lock, LockedError
@@ -159,6 +161,13 @@ class FaultyDisk(DiskFaults):
                 fresh = FileNode()
                 self._names.change((directory, name, fresh))
                 return FaultyFile(self, path, fresh)
+            if isinstance(node, FileNode) and node.is_protected:
+                raise os_error(errno.EACCES, path)
+            return self.open_read_only(path)
+
+    def open_read_only(self, path: str) -> File:
+        """Open an existing file, also one that is protected."""
+        with self._mutex:
             self.enter("open", path)
             return FaultyFile(self, path, self._file(path))
 
@@ -200,11 +209,12 @@ class FaultyDisk(DiskFaults):
             self._directory(path)
 
     def read(self, path: str) -> bytes:
-        file = self.open(path)
-        try:
+        with closing(self.open_read_only(path)) as file:
             return file.pread(file.size(), 0)
-        finally:
-            file.close()
+
+    def read_part(self, path: str, position: int, size: int) -> bytes:
+        with closing(self.open_read_only(path)) as file:
+            return file.pread(size, position)
 
     def write_atomic(self, path: str, data: bytes) -> None:
         temporary = path + ".tmp"
@@ -219,7 +229,9 @@ class FaultyDisk(DiskFaults):
         self.fsync_directory(os.path.dirname(path))
 
     def protect(self, path: str) -> None:
-        self.size(path)
+        with self._mutex:
+            self.enter("list", path)
+            self._file(path).is_protected = True
 
     def rename(self, source: str, target: str, *, wait: bool = True) -> None:
         with self._mutex:

@@ -183,6 +183,9 @@ class MemoryDisk:
     def read(self, path: str) -> bytes:
         return self._node(path).read()
 
+    def read_part(self, path: str, position: int, size: int) -> bytes:
+        return self._node(path).read(position, size)
+
     def write_atomic(self, path: str, data: bytes) -> None:
         self._put(path, self._new(data))
 

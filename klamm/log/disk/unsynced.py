@@ -19,7 +19,7 @@ Change: TypeAlias = tuple[int, bytes | None]
 class FileNode:
     """The bytes of one file."""
 
-    __slots__ = ("changes", "data", "frozen", "is_diverged", "modified_ms", "synced")
+    __slots__ = ("changes", "data", "frozen", "is_diverged", "is_protected", "modified_ms", "synced")
 
     def __init__(self) -> None:
         self.data = bytearray()
@@ -30,6 +30,7 @@ class FileNode:
         """The changes since then, oldest first."""
         self.is_diverged = False
         """Whether reads return changes that no sync will ever write, because a sync has failed."""
+        self.is_protected = False
         self.frozen: bytes | None = None
         self.modified_ms = 0
 
