@@ -113,11 +113,11 @@ soak-image: $(STAMP)
 	.ci/image --soak
 
 soak-packages: $(STAMP)
-	$(BIN)/python -m pytest compat/features/packages --soak -p no:cacheprovider
+	$(BIN)/python -m pytest compat/features/packages --soak --as-root -p no:cacheprovider
 
 soak-systems: $(STAMP)
 	$(BIN)/python -m compat.installation
-	$(BIN)/python -m pytest compat/features/systems --soak
+	$(BIN)/python -m pytest compat/features/systems --soak --as-root
 
 bench: $(STAMP) ## a short comparison with Kafka and kfake, with a plot in .cache/bench.svg; needs Java 17, Maven, Go and a C compiler
 	mkdir -p .cache

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import subprocess
 import sys
@@ -157,7 +156,6 @@ def test_an_offline_directory_and_a_stray(base: Path) -> None:
 
 
 @pytest.mark.posix("permissions are not set with chmod")
-@pytest.mark.skipif(os.name == "posix" and os.geteuid() == 0, reason="root may read everything")
 def test_a_directory_without_permission(base: Path) -> None:
     (base / "b").chmod(0)
     try:
