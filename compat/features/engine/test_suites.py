@@ -8,7 +8,7 @@ import xml.etree.ElementTree as ET
 import pytest
 
 from compat.clients.kafka_python.integration import sdist
-from compat.features.programs.test_pages import blocks
+from compat.features.programs.pages import blocks
 from compat.harness.kafka_jars import ROOT
 from klamm.kproto.release import KAFKA_VERSION
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from compat.clients.java.jvm import compiled
-from compat.features.programs.test_pages import blocks
+from compat.features.programs.pages import blocks
 from compat.harness import kafka_jars
 from klamm.testing import Cluster, ControlError
 
