@@ -194,6 +194,10 @@ class Driver(Generic[Rec]):
             response.then(partial(self._resolve_soon, reply))
             return reply
         reply = Reply()
+        if self._closed:  # the command has closed the driver, for example because a controller resigned in its append
+            self._fail(_Parked(self._end, 0.0, decision, reply, failed), self._closed)
+            self._resolve_all()
+            return reply
         deadline_ms = 0.0
         if self._timeout_ms is not None:
             deadline_ms = self._clock.monotonic_ms() + self._timeout_ms
@@ -267,10 +271,14 @@ class Driver(Generic[Rec]):
             try:
                 self._append(decision.records, decision.is_atomic)
             except KafkaError as error:
+                if self._closed:
+                    raise
                 self._set_all(decision.lasting_timers)
                 if decision.settled is not None:
                     self._follow_up(decision.settled(error.code))
                 raise
+            if self._closed:
+                return
         if decision.timers:
             self._set_all(decision.timers)
         if decision.lasting_timers:

@@ -302,3 +302,24 @@ def test_one_command_can_serve_many_timers() -> None:
     driver.execute(lambda: Decision(None, (), [SetTimer(key, 10, command) for key in ("a", "b")]))
     clock.advance(10)
     assert fired == ["a", "b"]
+
+
+@pytest.mark.parametrize("failed", [None, lambda code: f"failed with {code}"])
+async def test_a_command_whose_append_closes_the_driver_fails(bench: Bench, failed: Any) -> None:
+    """A controller that has stalled finds out in its next append that it must resign."""
+    settled: list[int] = []
+
+    def append(records: Sequence[str]) -> int:
+        bench.driver.close(errors.NOT_CONTROLLER)
+        return len(records)
+
+    bench.log.append = append  # type: ignore[method-assign]
+    timer = SetTimer("t", 10, lambda: Decision(None))
+    reply = bench.driver.execute(lambda: Decision("done", ["a"], [timer], settled.append), failed)
+    if failed is None:
+        assert reply.error.code == errors.NOT_CONTROLLER
+    else:
+        assert reply.result() == f"failed with {errors.NOT_CONTROLLER}"
+    bench.log.records.append("a")
+    bench.log.commit()
+    assert (settled, len(bench.driver.timers)) == ([], 0)
