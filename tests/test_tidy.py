@@ -59,6 +59,10 @@ OWN_WORK = re.compile(
     r"\bthreading\.Thread\(|\bto_thread\(|\brun_in_executor\(|Executor\(|\b(?:Steps|ThreadIo|LanesIo)\("
 )
 OWN_WORK_ALLOWED = ("runtime/", "cli/", "testing/", "launch/", "engine/", "system/")
+# A task that nobody awaits can die unseen, unless it is started with `klamm.runtime.tasks.spawn`.
+BARE_TASKS = re.compile(r"\b(?:ensure_future|create_task)\(")
+BARE_TASKS_ALLOWED = ("runtime/tasks.py", "system/tcp.py", "control/", "engine/", "launch/")
+"""`klamm.system` cannot import the runtime, so its tasks report their errors themselves."""
 
 
 def name_of(path: Path) -> str:
@@ -107,6 +111,7 @@ def test_names_and_sizes(sources: dict[str, str]) -> None:
         pytest.param(OUTSIDE_WORLD, OUTSIDE_ALLOWED, id="clocks and randomness come from klamm.runtime"),
         pytest.param(FILES, FILES_ALLOWED, id="files are opened in log/disk/disk.py"),
         pytest.param(SYSTEM_CALLS, SYSTEM_ALLOWED, id="calls of some systems belong in klamm.system"),
+        pytest.param(BARE_TASKS, BARE_TASKS_ALLOWED, id="tasks are started with spawn"),
         pytest.param(OWN_WORK, OWN_WORK_ALLOWED, id="threads and steps come from the Runtime"),
     ],
 )

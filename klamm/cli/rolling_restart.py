@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli.client_access import OPEN, Access
 from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.runtime.tasks import spawn
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -106,7 +107,7 @@ class RollingRestart:
     def start(self) -> None:
         """Start a restart, unless one is running."""
         if self._task is None or self._task.done():
-            self._task = asyncio.ensure_future(self._run())
+            self._task = spawn(self._run(), "restart the nodes", self._finish)
 
     def close(self) -> None:
         if self._task is not None:
@@ -117,8 +118,14 @@ class RollingRestart:
         try:
             await self._restart_all()
         except Aborted as error:
-            self._error = str(error)
-            self._log(f"rolling restart stopped: {error}")
+            self._finish(error)
+        else:
+            self._finish(None)
+
+    def _finish(self, error: Exception | None) -> None:
+        if error is not None:
+            self._error = str(error) or repr(error)
+            self._log(f"rolling restart stopped: {self._error}")
         self._current, self._left = None, []
         self._number += 1
         self._on_change()

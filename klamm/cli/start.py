@@ -16,6 +16,7 @@ from klamm.launch.node import NodeInProcess
 from klamm.launch.plan import plan_cluster
 from klamm.launch.runner import Runner, run_main, serve
 from klamm.launch.spec import CONTROL_PORT, DEFAULT_DATA_DIR, DEFAULT_SECURE_DIR, SERVICE_PORTS, SHARED, ClusterSpec
+from klamm.runtime.tasks import spawn
 from klamm.server.config.broker_config import parse_overrides
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.environment import log_level_from
@@ -267,7 +268,7 @@ async def _run_node(args: argparse.Namespace, spec: ClusterSpec) -> int:
         peers = {"registry": args.registry_nodes, "console": args.console_nodes}
         node_plan = node_plan._replace(service_peers={name: text.split(",") for name, text in peers.items() if text})
         processes.watch_parent(lambda line: None, stopping.set, args.end_with)
-        processes.on_user_signal(lambda: asyncio.ensure_future(leave()))
+        processes.on_user_signal(lambda: spawn(leave(), "leave the cluster", lambda _: stopping.set()))
 
     async def leave() -> None:
         await node.leave()

@@ -23,6 +23,7 @@ from klamm.launch.child import NodeProcess
 from klamm.launch.directories import STATE_FILE
 from klamm.launch.plan import ClusterPlan
 from klamm.launch.runner import NodeEnded, Runner
+from klamm.runtime.tasks import spawn
 from klamm.server.config.addresses import parse_address
 from klamm.server.security.node_secret import node_login, secret_from
 from klamm.system import processes
@@ -68,7 +69,7 @@ class Supervisor:
         try:
             if await self.runner.start_unless(self._stopping):
                 self._notify(is_first=True)
-                watching = asyncio.gather(*map(self._keep_running, self.nodes))
+                watching = spawn(self._keep_all_running(), "supervise the nodes")
                 watching.add_done_callback(lambda _: self._on_all_ended())
                 await self._stopping.wait()
         except NodeEnded as error:
@@ -117,6 +118,9 @@ class Supervisor:
         if not self._stopping.is_set():
             self._report_failure("" if any(node.is_handed_over for node in self.nodes) else "all nodes have ended")
             self.stop()
+
+    async def _keep_all_running(self) -> None:
+        await asyncio.gather(*map(self._keep_running, self.nodes))
 
     async def _keep_running(self, node: NodeProcess) -> None:
         """Wait for the end of a node that serves, and start it again if it should be."""

@@ -26,6 +26,7 @@ from klamm.kproto.frame import SCRATCH_BYTES, FrameReader, SpareBuffers
 from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.schema import Message, RecordBytes
 from klamm.runtime.reply import Reply
+from klamm.runtime.tasks import spawn
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -145,7 +146,7 @@ class Channel:
             return reply
         self._unsent.append(unsent)
         if self._connection is None and self._connecting is None:
-            self._connecting = asyncio.ensure_future(self._connect())
+            self._connecting = spawn(self._connect(), f"connect to {self.host}:{self.port}", self._connect_failed)
         return reply
 
     async def _connect(self) -> None:
@@ -161,13 +162,12 @@ class Channel:
             connection.close()
             self._fail_unsent(KafkaError(errors.NETWORK_EXCEPTION, f"{self.host}:{self.port}: {error.message}"))
             return
-        except OSError as error:
-            self._connecting = None
+        except (OSError, UnicodeError) as error:  # UnicodeError: the host is not a valid name
             if isinstance(error, ssl.SSLError):
                 self._warn(f"has no TLS connection with this node: {error}")
-            self._fail_unsent(KafkaError(errors.NETWORK_EXCEPTION, f"{self.host}:{self.port}: {error}"))
+            self._connect_failed(error)
             return
-        except asyncio.CancelledError:
+        except BaseException:
             connection.close()
             raise
         finally:
@@ -182,6 +182,10 @@ class Channel:
         else:
             connection.is_ready = True
             self.ready(connection)
+
+    def _connect_failed(self, error: Exception) -> None:
+        self._connecting = None
+        self._fail_unsent(KafkaError(errors.NETWORK_EXCEPTION, f"{self.host}:{self.port}: {error}"))
 
     def _warn(self, refusal: str) -> None:
         if refusal != self._refusal:
@@ -291,7 +295,8 @@ class _Connection(asyncio.BufferedProtocol):
             self.is_ready = True
             self._channel.ready(self)
 
-        self._login = asyncio.ensure_future(repeat())
+        lost = KafkaError(errors.NETWORK_EXCEPTION, "the login has failed")
+        self._login = spawn(repeat(), "authenticate again", lambda _: self.fail(lost))
 
     def negotiate(self, timeout_ms: float) -> None:
         from klamm.kproto.messages.api_versions import ApiVersionsRequest

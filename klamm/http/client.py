@@ -9,6 +9,7 @@ import h11
 
 from klamm.http.message import Request, Response
 from klamm.runtime.reply import Reply
+from klamm.runtime.tasks import spawn
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -40,7 +41,11 @@ class HttpClient:
         exchange.reply.then(lambda _: timer.cancel())
         connect_timer = self._clock.call_later(CONNECT_MS, exchange.require_connection)
         exchange.reply.then(lambda _: connect_timer.cancel())
-        connecting = asyncio.ensure_future(self._connect(exchange, host, port))
+        connecting = spawn(
+            self._connect(exchange, host, port),
+            f"connect to {host}:{port}",
+            lambda error: exchange.reply.resolve(NotSentError(f"{host}:{port}: {error}")),
+        )
         self._connecting.add(connecting)
         connecting.add_done_callback(self._connecting.discard)
         return exchange.reply

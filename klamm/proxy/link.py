@@ -20,6 +20,7 @@ from klamm.proxy.exchange import DecodedResponse, Exchange, read_exchange
 from klamm.proxy.faults import Next
 from klamm.proxy.lane import LANE_BYTES_MAX, Held, Lane
 from klamm.proxy.side import LANE, Side
+from klamm.runtime.tasks import spawn
 
 if TYPE_CHECKING:
     from klamm.kproto.message_summary import TopicNames
@@ -349,6 +350,6 @@ class Link:
         return replace_addresses(data, response, local)
 
     def _start_task(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.ensure_future(work)
+        task = spawn(work, "pass on the requests of a client", lambda _: self.end("proxy"))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

@@ -102,7 +102,7 @@ class _Threads:
         del error, work, done
 
     def _ask_to_deliver(self) -> None:
-        """On a thread."""
+        """Schedule `deliver` on the event loop, from any thread."""
         try:
             self._post(self.deliver)
         except RuntimeError:
@@ -111,10 +111,14 @@ class _Threads:
     def deliver(self) -> None:
         """Run the `done` calls of the finished jobs. On the event loop."""
         finished = self._finished
-        while finished:
-            done, error = finished.popleft()
-            self._unfinished -= 1
-            done(error)
+        try:
+            while finished:
+                done, error = finished.popleft()
+                self._unfinished -= 1
+                done(error)
+        except Exception:
+            self._ask_to_deliver()  # the remaining jobs must not wait until another one finishes
+            raise
 
 
 class ThreadIo(_Threads):

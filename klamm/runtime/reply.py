@@ -6,11 +6,18 @@ Functions that may have to wait return `R | Reply[R]`; `mapped` and `gather` tak
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable, Generator, Sequence
-from typing import Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+
+if TYPE_CHECKING:
+    from klamm.runtime.clock import Clock
 
 R = TypeVar("R")
 S = TypeVar("S")
+
+_logger = logging.getLogger(__name__)
+_CALLBACK_FAILED: Final = "cannot pass on the result of pending work"
 
 
 class _Callbacks(list[Callable[[Any], None]]):
@@ -18,11 +25,18 @@ class _Callbacks(list[Callable[[Any], None]]):
 
     def __call__(self, result: Any) -> None:
         for callback in self:
-            callback(result)
+            try:
+                callback(result)
+            except Exception:
+                _logger.exception(_CALLBACK_FAILED)
 
 
 class Reply(Generic[R]):
-    """Resolved once, with a result or an error. Callbacks must not raise. An error that is never read is dropped."""
+    """Resolved once, with a result or an error. An error that is never read is dropped.
+
+    Callbacks must not raise. If one does, `resolve` logs the error and returns, because its caller often has more
+    replies to resolve.
+    """
 
     __slots__ = ("_callback", "_result", "is_resolved")
 
@@ -39,7 +53,15 @@ class Reply(Generic[R]):
         self._result = result
         callback, self._callback = self._callback, None
         if callback is not None:
-            callback(result)
+            try:
+                callback(result)
+            except Exception:
+                _logger.exception(_CALLBACK_FAILED)
+
+    @property
+    def has_callback(self) -> bool:
+        """Whether the reply is pending and something waits for it."""
+        return self._callback is not None
 
     def then(self, callback: Callable[[R | Exception], None]) -> None:
         """Call `callback(result or error)` when resolved, which may be now."""
@@ -81,6 +103,20 @@ class Reply(Generic[R]):
 
         self.then(resolved)
         return changed
+
+    def with_timeout(self, clock: Clock, timeout_ms: float, error: Exception) -> Reply[R]:
+        """Return a reply that resolves like this one, or with `error` if this one is pending after `timeout_ms`."""
+        if self.is_resolved:
+            return self
+        limited: Reply[R] = Reply()
+        timer = clock.call_later(timeout_ms, lambda: limited.resolve(error))
+
+        def resolved(result: R | Exception) -> None:
+            timer.cancel()
+            limited.resolve(result)
+
+        self.then(resolved)
+        return limited
 
     def future(self) -> asyncio.Future[R]:
         """The result as a future, for coroutines."""

@@ -6,6 +6,7 @@ to get its result. Works take turns; those in a `Lane` run one after the other.
 
 from __future__ import annotations
 
+import logging
 import operator
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 Work = Generator[Any, Any, R]
+
+_logger = logging.getLogger(__name__)
 
 MS_PER_TURN: Final = 8.0
 """After this time, the next step waits for the next turn of the event loop."""
@@ -40,7 +43,10 @@ class Steps:
         self.is_closed = False
 
     def begin(self, work: Work[R], scope: Scope | None = None) -> R | Reply[R]:
-        """Execute the first step. Returns the result if the work is done, or raises its exception; else a reply."""
+        """Execute the first step. Returns the result if the work is done, or raises its exception; else a reply.
+
+        The exception of a later step is logged if nothing waits for the reply.
+        """
         try:
             waits_for = next(work)
         except StopIteration as done:
@@ -127,6 +133,8 @@ class _Long(Generic[R]):
         except StopIteration as done:
             self.reply.resolve(done.value)
         except Exception as error:
+            if not self.reply.has_callback:
+                _logger.error("background work has failed", exc_info=error)
             self.reply.resolve(error)
         else:
             self.continue_after(waits_for)

@@ -18,6 +18,7 @@ from klamm.kproto.messages.broker_registration import BrokerRegistrationRequest,
 from klamm.metadata import features
 from klamm.metadata.controller.topic_names import IGNORES_CASE
 from klamm.metadata.features import VersionRange
+from klamm.runtime.tasks import spawn
 
 if TYPE_CHECKING:
     from klamm.log.dirs.log_dirs import LogDirs
@@ -161,7 +162,9 @@ class BrokerLifecycle:
             self._timer = self._clock.call_later(delay_ms, self._start_heartbeat)
 
     def _start_heartbeat(self) -> None:
-        self._heartbeat_task = asyncio.ensure_future(self._send_heartbeat())
+        self._heartbeat_task = spawn(
+            self._send_heartbeat(), "send a heartbeat", lambda _: self._schedule(self._heartbeat_ms)
+        )
 
     async def _send_heartbeat(self) -> None:
         began_ms = self._clock.monotonic_ms()

@@ -25,6 +25,7 @@ from klamm.runtime.io_thread import InlineIo, IoThread, NewIo, new_thread_io
 from klamm.runtime.network import Network, TcpNetwork
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
+from klamm.runtime.tasks import spawn
 from klamm.server.broker_assembly import new_broker
 from klamm.server.broker_services import (
     CleanerService,
@@ -332,7 +333,11 @@ class Node:
 
     def _check_leaving(self, image: MetadataImage) -> None:
         if self._leaving is None and leaving_ids(image.config(BROKER_RESOURCE, "")):
-            self._leaving = asyncio.ensure_future(self._await_hand_over())
+            self._leaving = spawn(self._await_hand_over(), "wait for the end of the hand-over", self._stop_leaving)
+
+    def _stop_leaving(self, error: Exception) -> None:
+        """Let the next change of the metadata try again."""
+        self._leaving = None
 
     async def _await_hand_over(self) -> None:
         with importing():

@@ -347,10 +347,7 @@ class TcpListening:
         try:
             protocol = self._factory()
         except Exception as error:  # it would end the task that accepts
-            accepted.close()
-            self._loop.call_exception_handler(
-                {"message": f"port {self.port} cannot serve a client", "exception": error}
-            )
+            self._cannot_serve(accepted, error)
             return
         connecting = self._loop.create_task(self._connect(protocol, keep_from_forks(accepted)))
         self._connecting.add(connecting)
@@ -373,9 +370,16 @@ class TcpListening:
                 protocol.connection_lost(error if isinstance(error, OSError) else None)
                 if handshake is not None and isinstance(error, OSError):
                     await handshake.let_client_read_alert()
+            except Exception as error:
+                self._cannot_serve(accepted, error)
+                protocol.connection_lost(error)
         finally:
             if handshake is not None:
                 handshake.close()
+
+    def _cannot_serve(self, accepted: socket.socket, error: Exception) -> None:
+        accepted.close()
+        self._loop.call_exception_handler({"message": f"port {self.port} cannot serve a client", "exception": error})
 
     def _wait_for_descriptors(self) -> None:
         self._pause_for(_SHORT)

@@ -155,3 +155,22 @@ async def test_a_broker_is_unfenced_when_its_replicas_have_applied_the_metadata(
     await broker.unfence()
     broker.close()
     assert [request.current_metadata_offset for request in controller.heartbeats] == [80] and seen == [0]
+
+
+async def test_heartbeats_continue_after_a_bug(caplog: pytest.LogCaptureFixture) -> None:
+    third = asyncio.Event()
+
+    class Buggy(Refusing):
+        def send(self, request: Message, *, timeout_ms: float | None = None) -> Reply[Message]:
+            reply = super().send(request)
+            if len(self.heartbeats) == 2:
+                raise RuntimeError("a bug")
+            if len(self.heartbeats) == 3:
+                third.set()
+            return reply
+
+    broker = registered(Buggy(), Clock())
+    await broker.unfence()
+    await asyncio.wait_for(third.wait(), 10)
+    broker.close()
+    assert "cannot send a heartbeat" in caplog.text

@@ -13,6 +13,7 @@ from klamm.log.disk.disk import RealDisk
 from klamm.metadata.image.cluster import Endpoint
 from klamm.metadata.image.image import BROKER_RESOURCE
 from klamm.runtime.steps import Scope
+from klamm.runtime.tasks import spawn
 from klamm.server.config.addresses import address_text
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listeners import LISTENERS, PLAINTEXT, PROTOCOL_MAP, SECURITY_PROTOCOLS, parse_listeners
@@ -220,7 +221,11 @@ class NodeListeners:
             self._configured = self._current([e for e in endpoints if e.name not in configured.controller_names])
         self._quotas.reconfigure(connection_limits(broker.settings, image, [each.name for each in self._configured]))
         if set(self._configured) != set(self._brokers) and self._changing is None:
-            self._changing = asyncio.get_running_loop().create_task(self._change())
+            self._changing = spawn(self._change(), "apply the new listeners", self._change_failed)
+
+    def _change_failed(self, error: Exception) -> None:
+        """Let the next change of the settings try again."""
+        self._changing = None
 
     def _protocols(self, layers: Layers) -> Mapping[str, str]:
         """The security protocols by listener name, with the dynamic setting. Raises ConfigError."""

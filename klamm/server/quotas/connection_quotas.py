@@ -13,6 +13,7 @@ import socket
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, Protocol
 
+from klamm.runtime.tasks import spawn
 from klamm.server.quotas.rate import Rate
 from klamm.tuples import NamedTuple
 
@@ -110,7 +111,7 @@ class ConnectionQuotas:
             self._resolving.cancel()
             self._resolving = None
         if names:
-            self._resolving = asyncio.get_running_loop().create_task(self._resolve(names))
+            self._resolving = spawn(self._resolve(names), "resolve the hosts of max.connections.per.ip.overrides")
         self._check_all()
 
     async def _resolve(self, names: Mapping[str, int]) -> None:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.uuids import uuid_text
+from klamm.runtime.tasks import spawn
 from klamm.system.descriptors import importing
 
 if TYPE_CHECKING:
@@ -172,6 +173,7 @@ class DirectoryReports:
             await self._report()
 
     def _start(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.ensure_future(work)
+        purpose = "report log directories to the controller"
+        task = spawn(work, purpose, lambda error: self._give_up(f"cannot {purpose}: {error!r}"))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
