@@ -12,8 +12,6 @@ from klamm.client.operation import Backoff, Operation
 from klamm.console.errors import ConsoleError
 from klamm.console.groups import existing
 from klamm.console.parameters import time_of
-from klamm.kproto import errors
-from klamm.kproto.errors import KafkaError
 from klamm.metadata.image.image import TOPIC_RESOURCE
 
 if TYPE_CHECKING:
@@ -43,8 +41,6 @@ def _create(
 
 def delete_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     name = cluster.topic(parameters.text("name")).name
-    if not cluster.broker.config.bool("delete.topic.enable"):
-        raise KafkaError(errors.TOPIC_DELETION_DISABLED)
     topic_id = cluster.topic(name).topic_id
     yield from cluster.run(topics.delete_topics([name]))
     # By its id, as a client may have the topic created again at once.

@@ -177,7 +177,7 @@ class MetadataNode:
         while not condition():
             if self._moved is None or self._moved.done():
                 self._moved = asyncio.get_running_loop().create_future()
-            await self._moved
+            await asyncio.shield(self._moved)  # cancelling one waiter must not cancel the others
 
     async def resign(self) -> None:
         """Stop leading, and wait a while for another leader. A single voter does not wait."""
@@ -352,8 +352,12 @@ class MetadataNode:
     @property
     def controller_endpoint(self) -> VoterEndpoint | None:
         """The endpoint of the quorum's leader, on the controller listener that this node uses."""
-        raft = self.log.raft
-        return raft.leader_endpoint(raft.settings.listener_name)
+        return self.log.raft.leader_endpoint(self.listener_name)
+
+    @property
+    def listener_name(self) -> str:
+        """The name of the controller listener that this node uses."""
+        return self.log.raft.settings.listener_name
 
     @property
     def kraft_version(self) -> int:

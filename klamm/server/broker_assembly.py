@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
+from functools import partial
 from typing import TYPE_CHECKING
 
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
@@ -14,6 +15,7 @@ from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.config.settings import Settings
 from klamm.server.fetching.fetch_sessions import FetchSessions
 from klamm.server.network.broker_channels import BrokerChannels
+from klamm.server.network.call import serve_on_controller
 from klamm.server.network.controller_channel import ControllerChannel
 from klamm.server.producer_ids import ProducerIds
 from klamm.server.replication.replicas import Replicas
@@ -55,6 +57,7 @@ def new_broker(
     broker.policies = new_policies(config.static, metadata)
     broker.controller = ControllerChannel(
         metadata,
+        partial(serve_on_controller, broker),
         to_controllers,
         str(config.node_id),
         config.int("controller.socket.timeout.ms"),

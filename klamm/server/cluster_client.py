@@ -19,6 +19,7 @@ from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.request import ANONYMOUS, RequestContext
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scope, waited
+from klamm.server.network.broker_channels import with_request_timeout
 from klamm.server.network.call import Call, counted_header
 from klamm.server.network.policies import NO_POLICIES
 from klamm.server.network.request_counts import is_node
@@ -182,13 +183,16 @@ class ClusterClient:
         else:  # for all but records, the service has checked that its user is an administrator
             policies = policies._replace(authorizer=None)
         header, handler = counted_header(broker, context), None
-        # An active controller in this process takes commands only; the quorum has its own handler here.
-        if header.route.is_forwarded and not (api.key == apis.DESCRIBE_QUORUM and broker.metadata.is_active):
+        if header.route.is_forwarded:
             handler = partial(broker.controller.send, version=None if newest is None else version)
         elif broker.brokers.local(destination) is None:  # that broker has its own fault rules and observers
             policies = policies._replace(faults=None, observers=())
             handler = partial(self._channel(destination).send, version=None if newest is None else version)
-        response = yield from Call(broker, header, policies, sum(map(len, parts))).serve_decoded(request, handler)
+        serving = Call(broker, header, policies, sum(map(len, parts))).serve_decoded(request, handler)
+        pending = self._steps.begin(serving)
+        if handler is None and isinstance(pending, Reply):  # the channels have their own timeouts
+            pending = with_request_timeout(pending, broker.clock, self._timeout_ms, request)
+        response = yield from waited(pending)
         if throttle_ms := getattr(response, "throttle_time_ms", 0):
             yield self.delay(throttle_ms)  # a client on a socket would wait before its next request
         return response

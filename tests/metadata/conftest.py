@@ -144,7 +144,7 @@ class Running:
     def __init__(self, lab: Lab, log_dirs: LogDirs, node: MetadataNode) -> None:
         self.lab, self.log_dirs, self.node = lab, log_dirs, node
         self.published: list[tuple[MetadataDelta, MetadataImage]] = []
-        self.controller = ControllerChannel(node, lab.channels, "1", 30_000)
+        self.controller = ControllerChannel(node, lambda request, _: node.submit(request), lab.channels, "1", 30_000)
         self.broker = BrokerLifecycle(
             self.controller,
             node,

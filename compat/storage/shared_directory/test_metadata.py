@@ -82,7 +82,7 @@ async def live(kafka: KafkaOnOurs, create: str, *, kill: bool = False) -> Metada
     channels = Channels(TcpNetwork(), clock)
     node = MetadataNode(storage, settings, log_dirs, ServerConfigRules(config), entropy, channels)
     broker = BrokerLifecycle(
-        ControllerChannel(node, channels, "1", 30_000),
+        ControllerChannel(node, lambda request, _: node.submit(request), channels, "1", 30_000),
         node,
         log_dirs,
         clock,

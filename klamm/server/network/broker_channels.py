@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from klamm.client.channel import Channel
 from klamm.kproto import errors
+from klamm.kproto.apis import APIS
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
 from klamm.server.network.call import serve_own
@@ -59,6 +60,8 @@ class BrokerChannel:
         self._brokers, self._broker_id, self._client_id = brokers, broker_id, client_id
         self._request_timeout_ms, self._is_negotiating = request_timeout_ms, is_negotiating
         self._channel: Channel | None = None
+        self._pending_here: dict[Reply[Message], None] = {}
+        """The requests that the broker in this process has not responded to yet."""
         self._is_closed = False
         brokers.channels.on_restart[self] = self._restarted
 
@@ -68,7 +71,7 @@ class BrokerChannel:
         if self._is_closed:
             return _failed(errors.NETWORK_EXCEPTION, "the connection is closed")
         if (local := self._brokers.local(self._broker_id)) is not None:
-            return self._send_here(local, request)
+            return self._send_here(local, request, version)
         if endpoint is None:
             return _failed(errors.BROKER_NOT_AVAILABLE, f"broker {self._broker_id} is unknown")
         if channel is None or (channel.host, channel.port) != (endpoint.host, endpoint.port):
@@ -84,16 +87,19 @@ class BrokerChannel:
             )
         return channel.send(request, version)
 
-    def _send_here(self, broker: Broker, request: Message) -> Reply[Message]:
+    def _send_here(self, broker: Broker, request: Message, version: int | None) -> Reply[Message]:
         def serve() -> Work[Message]:
             yield  # the caller may be in the middle of an append
             if self._is_closed:
                 raise KafkaError(errors.NETWORK_EXCEPTION, "the connection is closed")
-            return (yield from serve_own(broker, self._client_id, request))
+            return (yield from serve_own(broker, self._client_id, request, version))
 
         reply = broker.runtime.steps.begin(serve())
         assert isinstance(reply, Reply)
-        return reply
+        limited = with_request_timeout(reply, broker.clock, self._request_timeout_ms, request)
+        self._pending_here[limited] = None
+        limited.then(lambda _: self._pending_here.pop(limited))
+        return limited
 
     def close(self) -> None:
         """Close the connection for good; requests without a response fail."""
@@ -101,6 +107,8 @@ class BrokerChannel:
         self._brokers.channels.on_restart.pop(self, None)
         if self._channel is not None:
             self._channel.close()
+        for reply in list(self._pending_here):
+            reply.resolve(KafkaError(errors.NETWORK_EXCEPTION, "the connection is closed"))
 
     def _restarted(self, broker_id: int) -> None:
         """Fail the requests to the former process of the broker."""
@@ -125,6 +133,12 @@ class RestartedBrokers(Service):
                 continue
             for restarted in list(self._channels.on_restart.values()):
                 restarted(broker_id)
+
+
+def with_request_timeout(reply: Reply[Message], clock: Clock, timeout_ms: float, request: Message) -> Reply[Message]:
+    """Give a request to the broker in this process the timeout that a `Channel` has."""
+    error = KafkaError(errors.REQUEST_TIMED_OUT, f"no response to {APIS[request.__schema__.key].name} in time")
+    return reply.with_timeout(clock, timeout_ms, error)
 
 
 def _failed(code: int, message: str) -> Reply[Message]:

@@ -18,6 +18,7 @@ from klamm.kproto.schema import Message
 from klamm.server.network.error_responses import error_response_in_steps
 from klamm.server.network.policies import NO_POLICIES
 from klamm.server.network.portions import completed, handle_in_portions
+from klamm.server.network.request_counts import RequestCount
 from klamm.server.network.responses import decoded_response, encode_long_response
 from klamm.server.network.routes import KnownHeader, find_route
 from klamm.server.quotas.mutations import add_results
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from klamm.kproto.schema import RecordBytes
+    from klamm.runtime.reply import Reply
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.network.connection import Connection
@@ -286,8 +288,28 @@ def counted_header(broker: Broker, context: RequestContext, kind: int = apis.BRO
     return KnownHeader(route, context, count, b"", body_at)
 
 
-def serve_own(broker: Broker, client_id: str, request: Message) -> Work[Message]:
-    """The response to a request of a broker to itself. No policy applies to it."""
+def serve_own(broker: Broker, client_id: str, request: Message, version: int | None = None) -> Work[Message]:
+    """Serve a request of a broker to itself, by default in the newest version. No policy applies to it."""
     api = apis.APIS[request.__schema__.key]
-    context = RequestContext(api.key, api.high, client_id, "", "", connection_id=-1)
-    return Call(broker, counted_header(broker, context)).serve_decoded(request)
+    context = RequestContext(api.key, api.high if version is None else version, client_id, "", "", connection_id=-1)
+    header = counted_header(broker, context)
+    handler = partial(broker.controller.send, version=version) if header.route.is_forwarded else None
+    return Call(broker, header).serve_decoded(request, handler)
+
+
+def serve_on_controller(
+    broker: Broker, request: Message, version: int | None = None, *, is_forwarded: bool = False
+) -> Message | Reply[Message]:
+    """Serve a request of this node to its own active controller, with the handler of the controller's listener.
+
+    The caller has applied the policies, and has counted a client's request. `is_forwarded`: another controller would
+    get the request in an envelope. Raises KafkaError NOT_CONTROLLER, so that the caller tries another controller.
+    """
+    route = find_route(request.__schema__.key, apis.CONTROLLER)
+    if route is None:
+        raise KafkaError(errors.UNSUPPORTED_VERSION, f"the controller does not serve {type(request).__name__}")
+    version = route.api.high if version is None else version
+    listener_name = broker.metadata.listener_name
+    context = RequestContext(route.api.key, version, None, "", listener_name, -1, is_forwarded=is_forwarded)
+    call = Call(broker, KnownHeader(route, context, RequestCount(), b"", 0), is_forwarded=True)
+    return broker.runtime.steps.begin(call.serve_decoded(request))

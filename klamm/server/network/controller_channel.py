@@ -1,7 +1,8 @@
 """Requests to the active controller: a call if it is in this process, else over a channel.
 
-A request is retried until its timeout if there is no active controller, or if the contacted one is no longer active.
-When another controller becomes active, pending requests are sent to it at once: the old one may never respond.
+Both ways lead through the same handler and have the same timeout. A request is retried until then if there is no active
+controller, or if the contacted one is no longer active. When another controller becomes active, pending requests are
+sent to it at once: the old one may never respond.
 """
 
 from __future__ import annotations
@@ -36,17 +37,22 @@ class ControllerClient(Protocol):
 
 
 class ControllerChannel:
-    """The `ControllerClient` of a node. `timeout_ms` is the default for requests, retries included."""
+    """The `ControllerClient` of a node. `timeout_ms` is the default for requests, retries included.
+
+    `serve_here(request, version)` serves a request while this node is the active controller.
+    """
 
     def __init__(
         self,
         metadata: MetadataNode,
+        serve_here: Callable[[Message, int | None], Message | Reply[Message]],
         channels: Channels,
         client_id: str,
         timeout_ms: float,
         connect_timeout_ms: float | None = None,
     ) -> None:
         self._metadata = metadata
+        self._serve_here = serve_here
         self._channels = channels
         self._client_id = client_id
         self._timeout_ms = timeout_ms
@@ -59,7 +65,7 @@ class ControllerChannel:
 
     def send(self, request: Message, *, timeout_ms: float | None = None, version: int | None = None) -> Reply[Message]:
         """`version`: for a request that does not fit the newest one."""
-        return self.call(lambda: self._metadata.submit(request), request, timeout_ms, version)
+        return self.call(lambda: self._serve_here(request, version), request, timeout_ms, version)
 
     def call(
         self, here: Callable[[], Any], request: Message, timeout_ms: float | None = None, version: int | None = None
@@ -69,8 +75,11 @@ class ControllerChannel:
         """
         pending = _PendingRequest(self, here, request, self._timeout_ms if timeout_ms is None else timeout_ms)
         pending.version = version
-        self._pending[pending] = None
-        pending.attempt()
+        if self._is_closed:
+            pending.give_up(_stopping())
+        else:
+            self._pending[pending] = None
+            pending.attempt()
         return pending.reply
 
     def close(self) -> None:
@@ -79,7 +88,7 @@ class ControllerChannel:
         if self._channel is not None:
             self._channel.close()
         for pending in list(self._pending):
-            pending.give_up(KafkaError(errors.NETWORK_EXCEPTION, "this node is stopping"))
+            pending.give_up(_stopping())
 
     def _leader_changed(self) -> None:
         """Stop waiting for the old controller. While the new one is not known, the old one may still respond."""
@@ -128,6 +137,10 @@ class ControllerChannel:
         return self._channel
 
 
+def _stopping() -> KafkaError:
+    return KafkaError(errors.NETWORK_EXCEPTION, "this node is stopping")
+
+
 def _leads_to(channel: Channel, endpoint: VoterEndpoint) -> bool:
     return (channel.host, channel.port) == (endpoint.host, endpoint.port)
 
@@ -148,22 +161,28 @@ class _PendingRequest:
         self._timer = None
         metadata = self._owner.metadata
         if metadata.is_active:
-            try:
-                response = self._here()
-            except KafkaError as error:
-                self._received(error)
-                return
-            if isinstance(response, Reply):
-                response.then(self._received)
-            else:
-                self._received(response)
+            self._attempt_here()
             return
         endpoint = metadata.controller_endpoint
         if endpoint is None or metadata.controller_id == metadata.storage.node_id:
             self._retry(KafkaError(errors.NOT_CONTROLLER, "there is no active controller"))
             return
-        left_ms = self._deadline_ms - self._owner.channels.clock.monotonic_ms()
-        self._owner.channel(endpoint).send(self._request, self.version, timeout_ms=max(left_ms, 1)).then(self._received)
+        self._owner.channel(endpoint).send(self._request, self.version, timeout_ms=self._left_ms).then(self._received)
+
+    def _attempt_here(self) -> None:
+        try:
+            response = self._here()
+        except Exception as error:  # a retry runs in a timer, where an exception would not reach the caller
+            response = error
+        if isinstance(response, Reply):
+            timed_out = KafkaError(errors.REQUEST_TIMED_OUT, "the controller in this process has not responded in time")
+            response.with_timeout(self._owner.channels.clock, self._left_ms, timed_out).then(self._received)
+        else:
+            self._received(response)
+
+    @property
+    def _left_ms(self) -> float:
+        return max(self._deadline_ms - self._owner.channels.clock.monotonic_ms(), 1)
 
     def _received(self, response: Any) -> None:
         if isinstance(response, KafkaError):

@@ -13,6 +13,7 @@ from klamm.kproto.errors import KafkaError, ProtocolError, info
 from klamm.kproto.messages.envelope import EnvelopeRequest, EnvelopeResponse
 from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.state_files import DefaultPrincipalData
+from klamm.server.network.call import serve_on_controller
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -63,7 +64,7 @@ def forward(broker: Broker, context: RequestContext, request: Message) -> Work[A
     parts: list[Any] = [header.encode(api.request_header_version(version))]
     yield from encode_in_steps(request, parts, version)
     response = yield broker.controller.call(
-        lambda: broker.metadata.submit(request), _envelope(context, b"".join(parts))
+        lambda: serve_on_controller(broker, request, version, is_forwarded=True), _envelope(context, b"".join(parts))
     )
     if not isinstance(response, EnvelopeResponse):
         return response

@@ -101,7 +101,7 @@ class Controllers:
         for listener in self._listeners:
             listener()
 
-    def submit(self, request: Message) -> Message:
+    def submit(self, request: Message, version: int | None) -> Message:
         self.submitted.append(request)
         return BrokerHeartbeatResponse(error_code=errors.NONE, is_fenced=False)
 
@@ -125,7 +125,7 @@ def clock() -> TestClock:
 @pytest.fixture
 def way(controllers: Controllers, clock: TestClock) -> ControllerChannel:
     channels = Channels(cast(Any, controllers), clock)
-    return ControllerChannel(cast(MetadataNode, controllers), channels, "9", TIMEOUT_MS)
+    return ControllerChannel(cast(MetadataNode, controllers), controllers.submit, channels, "9", TIMEOUT_MS)
 
 
 def beat(way: ControllerChannel, timeout_ms: float | None = None) -> asyncio.Future[Any]:
@@ -209,3 +209,20 @@ async def test_close_fails_pending_requests(way: ControllerChannel, controllers:
     way.close()
     with pytest.raises(KafkaError):
         await under_way
+
+
+async def test_a_request_after_close_fails(way: ControllerChannel, controllers: Controllers) -> None:
+    way.close()
+    with pytest.raises(KafkaError, match="stopping"):
+        await beat(way)
+    assert controllers.peers[1].heartbeats == 0
+
+
+async def test_an_exception_in_a_retry_reaches_the_caller(
+    way: ControllerChannel, controllers: Controllers, clock: TestClock
+) -> None:
+    controllers.leads(HERE)
+    reply = way.call(lambda: 1 / 0, BrokerHeartbeatRequest())
+    controllers.is_active = True
+    await clock.advance(100)
+    assert isinstance(reply.error, ZeroDivisionError)
