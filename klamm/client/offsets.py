@@ -17,6 +17,7 @@ LATEST: Final = -1
 EARLIEST: Final = -2
 MAX_TIMESTAMP: Final = -3
 """Special timestamps: the ends of a log, and its record with the largest timestamp."""
+_DEBUGGING_REPLICA_ID: Final = -2
 _OFFLINE: Final = frozenset({errors.LEADER_NOT_AVAILABLE, errors.BROKER_NOT_AVAILABLE})
 
 
@@ -40,11 +41,12 @@ def list_offsets(
     *,
     is_committed: bool = False,
     is_partial: bool = False,
+    is_replicated: bool = True,
 ) -> Operation[dict[TopicPartition, Offset]]:
     """The offset of the first record at or after a timestamp, or at a special one.
 
     `is_committed`: only before the first open transaction. `is_partial`: leave out the partitions that cannot be read,
-    and do not wait for those that are offline.
+    and do not wait for those that are offline. `is_replicated=False`: also above the high watermark.
     """
     topic = ListOffsetsRequest.ListOffsetsTopic
     plan = ForLeaders(
@@ -52,7 +54,7 @@ def list_offsets(
             partition_index=partition[1], timestamp=timestamp if isinstance(timestamp, int) else timestamp[partition]
         ),
         lambda rows: ListOffsetsRequest(
-            replica_id=-1,
+            replica_id=-1 if is_replicated else _DEBUGGING_REPLICA_ID,
             isolation_level=int(is_committed),
             topics=[topic(name=name, partitions=rows[name]) for name in rows],
             timeout_ms=TIMEOUT_MS,

@@ -5,17 +5,30 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
+from klamm.control.consumers import consumer_notes
 from klamm.control.inside import per_engine
 from klamm.kproto import apis
 from klamm.server.network.request_counts import is_node
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    from collections.abc import Hashable, Mapping
+
     from klamm.control.inside import Inside
     from klamm.kproto.request import RequestContext, TopicPartition
     from klamm.kproto.schema import Message
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.network.call import Call
+    from klamm.server.network.connection import Connection
+
+
+class Reading(NamedTuple):
+    """A client that reads a partition. `group_id` is None if its connection has not revealed its group."""
+
+    client_id: str
+    partition: TopicPartition
+    group_id: str | None
 
 
 class Fetches:
@@ -26,7 +39,7 @@ class Fetches:
         self.waits: set[int] = set()
         self._pending: dict[Call, int] = {}
         """With the time at which each began, in Kafka's time like the events of groups."""
-        self._began_ms: dict[tuple[str, TopicPartition, int], int] = {}
+        self._began_ms: dict[tuple[str, TopicPartition, Connection], int] = {}
         """Client id, partition and connection -> its last Fetch."""
 
     def wants(self, context: RequestContext) -> bool:
@@ -37,25 +50,30 @@ class Fetches:
 
     def ended(self, call: Call, response: Message | None) -> None:
         began_ms, topics = self._pending.pop(call), getattr(response, "responses", ())
-        if not any(row.error_code for topic in topics for row in topic.partitions):
-            self._note(call, began_ms)
+        has_failed = getattr(response, "error_code", 0) or any(row.error_code for t in topics for row in t.partitions)
+        # After an error, such as an offset out of range, the consumer may choose another position.
+        self._note(call, -1 if has_failed else began_ms)
 
     def _note(self, call: Call, began_ms: int) -> None:
         request: Any = call.request
-        if request is None or not self.waits:
+        if request is None or call.connection is None or not self.waits:
             return
         keys = [(topic.topic or topic.topic_id, row.partition) for topic in request.topics for row in topic.partitions]
         by_id = self._broker.metadata.image.topics.by_id
         for topic, index in (*keys, *self._broker.fetch_sessions.partitions(request.session_id)):
             if isinstance(topic, str) or topic in by_id:
                 partition = topic if isinstance(topic, str) else by_id[topic].name, index
-                self._began_ms[call.context.client_id or "", partition, id(call.connection)] = began_ms
+                self._began_ms[call.context.client_id or "", partition, call.connection] = began_ms
 
-    def since(self, time_ms: int) -> Counter[tuple[str, TopicPartition]]:
-        """Client id and partition -> on how many connections it was fetched."""
+    def since(self, time_ms: int, groups: Mapping[Hashable, str]) -> Counter[Reading]:
+        """Count the open connections that have fetched each partition. `groups`: by the id of a connection."""
         for call, began_ms in self._pending.items():
             self._note(call, began_ms)
-        return Counter(key[:2] for key, began_ms in self._began_ms.items() if began_ms >= time_ms)
+        return Counter(
+            Reading(client_id, partition, groups.get(connection.id))
+            for (client_id, partition, connection), began_ms in self._began_ms.items()
+            if began_ms >= time_ms and connection.is_open
+        )
 
     def forget(self) -> None:
         self._began_ms.clear()
@@ -73,6 +91,6 @@ def watch_fetches(inside: Inside, wait: int, is_on: bool) -> Work[None]:
 
 
 @per_engine
-def fetched_since(inside: Inside, wait: int, time_ms: int) -> Work[Counter[tuple[str, TopicPartition]]]:
+def fetched_since(inside: Inside, wait: int, time_ms: int) -> Work[Counter[Reading]]:
     yield from watch_fetches(inside, wait, True)  # the broker may have started since
-    return inside.kept(Fetches).since(time_ms)
+    return inside.kept(Fetches).since(time_ms, consumer_notes(inside).groups)

@@ -105,11 +105,13 @@ class Controlled:
     async def begin(self) -> None:
         """Remember the state after the start, and watch what controls need to know."""
         from klamm.control.baseline import remember_metadata
+        from klamm.control.consumers import watch_consumers
         from klamm.control.presence import watch_members
         from klamm.control.report import begin_report
 
         order = self.order(0)
         await order.repeat("members", watch_members)
+        await watch_consumers(order)
         await begin_report(order)
         await remember_metadata(order)
 

@@ -1,18 +1,25 @@
-"""The control `wait`. Each kind has an attempt that raises NotYet with what it saw."""
+"""The control `wait`. Each kind has an attempt that raises NotYet with what it saw.
+
+A wait that cannot tell whether its condition holds keeps waiting, and its timeout says why: a false success would let a
+test pass that has checked nothing.
+"""
 
 from __future__ import annotations
 
 import contextlib
 from collections import Counter
-from collections.abc import Awaitable, Iterable, Mapping
+from collections.abc import Awaitable, Collection, Iterable, Mapping
 from typing import Any, Final
 
 from klamm.client import groups, offsets
+from klamm.client.operation import FindLeaders, Operation
 from klamm.client.routing import NoSuchPartition, find_topic, partitions_of
+from klamm.control.consumers import former_topics
 from klamm.control.errors import BAD_ARGUMENT, ClusterError, ControlError, NotYet
-from klamm.control.fetches import fetched_since, watch_fetches
+from klamm.control.fetches import Reading, fetched_since, watch_fetches
 from klamm.control.groups import check_stable, epoch_of, group_of, on_coordinator
 from klamm.control.inside import Inside, per_engine
+from klamm.control.lag import explanations, lags_of, partition_names
 from klamm.control.order import Order
 from klamm.control.presence import Presence
 from klamm.control.records import committed_reader, count_records
@@ -22,7 +29,7 @@ from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
 from klamm.tuples import NamedTuple
 
-_KINDS: Final = "group [members], group lag [topic], topic [records], fault [hits]"
+_KINDS: Final = "group [members] [topic], group lag [topic], topic [records], fault [hits]"
 _COUNTED_MAX: Final = 10_000
 """So many records of a lag are read and counted, beyond what is awaited."""
 
@@ -39,10 +46,10 @@ async def wait(
     hits: int | None = None,
 ) -> dict[str, Any]:
     given = {name for name, value in locals().items() if value is not None} - {"order"}
-    if group is not None and given <= {"group", "members"}:
-        return await _wait_until_stable(order, group, members)
+    if group is not None and given <= {"group", "members", "topic"}:
+        return await _wait_until_stable(order, group, members, topic)
     if group is not None and lag is not None and given <= {"group", "lag", "topic"}:
-        return await order.until(lambda: _existing(on_coordinator(order, group, _lag, lag, topic)))
+        return await order.until(lambda: _existing(_check_lag(order, group, lag, topic)))
     if topic is not None and given <= {"topic", "records"}:
         return await _wait_for_records(order, topic, 1 if records is None else records)
     if fault is not None and given <= {"fault", "hits"}:
@@ -62,9 +69,22 @@ async def _existing(attempt: Awaitable[dict[str, Any]]) -> dict[str, Any]:
         raise
 
 
-def _names(partitions: Iterable[TopicPartition]) -> str:
-    names = [f"{topic}-{index}" for topic, index in sorted(partitions)]
-    return ", ".join(names[:10]) + (f" and {len(names) - 10} more" if len(names) > 10 else "")
+async def _partitions_anywhere(order: Order, topics: Collection[str]) -> set[TopicPartition]:
+    """Return the partitions of these topics that any broker knows. The others' metadata may be older."""
+    return set().union(*await order.on_brokers(_known_partitions, sorted(topics))) if topics else set()
+
+
+def _known_partitions(inside: Inside, topics: list[str]) -> Work[list[TopicPartition]]:
+    def find() -> Operation[list[TopicPartition]]:
+        partitions = []
+        for name, topic in (yield FindLeaders(topics)).items():
+            if not isinstance(topic, KafkaError):
+                partitions += [(name, index) for index in topic.leaders]
+            elif topic.code not in (errors.UNKNOWN_TOPIC_OR_PARTITION, errors.INVALID_TOPIC_EXCEPTION):
+                raise topic
+        return partitions
+
+    return inside.run(find())
 
 
 @per_engine
@@ -86,42 +106,85 @@ def _subscribed(inside: Inside, group_id: str) -> Work[set[TopicPartition]]:
 
 
 class _Stable(NamedTuple):
-    """`unplaced`: the client ids and partitions of members that have no committed offset in the log."""
+    """`unplaced`: the client ids and partitions of members that have no committed offset in the log.
+
+    `awaited`: the partitions that the members must have. All of them are assigned.
+    """
 
     shown: dict[str, Any]
     changed_ms: int
     unplaced: set[tuple[str, TopicPartition]]
+    awaited: set[TopicPartition]
 
 
-async def _wait_until_stable(order: Order, group_id: str, count: int | None) -> dict[str, Any]:
+async def _wait_until_stable(order: Order, group_id: str, count: int | None, topic: str | None) -> dict[str, Any]:
+    if count == 0 and topic is not None:
+        raise ControlError(BAD_ARGUMENT, "topic has no effect with members=0: a group without members reads nothing")
+
     async def attempt() -> dict[str, Any]:
         try:
-            stable = await on_coordinator(order, group_id, _stable, count)
+            stable = await on_coordinator(order, group_id, _stable, count, topic)
         except KafkaError as error:
             if error.code != errors.GROUP_ID_NOT_FOUND:
                 raise
             if count == 0:
                 return {"group": group_id, "type": None, "state": "Dead", "epoch": 0, "members": []}
             raise NotYet(error.message) from None
-        if stable.unplaced and (missing := await _not_fetched(order, group_id, stable)):
-            raise NotYet(f"group {group_id} is stable, but has not fetched {_names(missing)}", stable.shown)
+        if new := await _partitions_anywhere(order, {name for name, _ in stable.awaited}) - stable.awaited:
+            raise NotYet(f"group {group_id} has not assigned {partition_names(new)}", stable.shown)
+        if stable.unplaced:
+            await _check_fetched(order, group_id, stable)
         return stable.shown
 
-    await order.on_brokers(watch_fetches, id(order), True)
     try:
+        await order.on_brokers(watch_fetches, id(order), True)
         return await order.until(attempt)
     finally:
         with contextlib.suppress(KafkaError, ClusterError):
             await order.on_brokers(watch_fetches, id(order), False)
 
 
-async def _not_fetched(order: Order, group_id: str, stable: _Stable) -> set[TopicPartition]:
+async def _check_fetched(order: Order, group_id: str, stable: _Stable) -> None:
+    """Raise NotYet unless the members have fetched the partitions for which they have no committed offset."""
+    rivals: set[str] = set()
     if stable.shown["type"] == groups.SHARE:
-        return {key[1] for key in stable.unplaced}.difference(*await order.on_brokers(_shared, group_id))
-    # Members of other groups may have the same client id: then all of them must have fetched.
-    fetched = sum(await order.on_brokers(fetched_since, id(order), stable.changed_ms), Counter())
-    readers = sum(await order.on_brokers(_readers, stable.unplaced), Counter())
-    return {key[1] for key in stable.unplaced if fetched[key] < max(readers[key], 1)}
+        missing = {key[1] for key in stable.unplaced}.difference(*await order.on_brokers(_shared, group_id))
+    else:
+        fetched = sum(await order.on_brokers(fetched_since, id(order), stable.changed_ms), Counter())
+        readers = sum(await order.on_brokers(_readers, stable.unplaced), Counter())
+        missing, rivals = _not_fetched(group_id, stable.unplaced, fetched, readers)
+    if not missing:
+        return
+    reason = f"group {group_id} is stable, but has not fetched {partition_names(missing)}"
+    if rivals:
+        reason += (
+            f", or its fetches cannot be told from those of group {', '.join(sorted(rivals))}, which has the same "
+            "client id: give the consumers different client ids"
+        )
+    elif {name for name, _ in stable.awaited} - {name for name, _ in missing}:
+        reason += ". If the application pauses these partitions, pass `topic` to wait for another topic only"
+    raise NotYet(reason, stable.shown)
+
+
+def _not_fetched(
+    group_id: str, unplaced: set[tuple[str, TopicPartition]], fetched: Counter[Reading], readers: Counter[Reading]
+) -> tuple[set[TopicPartition], set[str]]:
+    """Return the partitions that the group may not have fetched, and the groups whose fetches could be taken for its.
+
+    A fetch whose group is unknown can be that of any member with its client id and partition. Such fetches only prove
+    something if there is one for each of these members.
+    """
+    others: dict[tuple[str, TopicPartition], Counter[str]] = {key: Counter() for key in unplaced}
+    for reader, count in readers.items():
+        if reader.group_id not in (group_id, None) and not fetched[reader]:
+            others[reader.client_id, reader.partition][reader.group_id or ""] += count
+    missing, rivals = set(), set[str]()
+    for key in unplaced:
+        anonymous = fetched[Reading(*key, None)]
+        if not fetched[Reading(*key, group_id)] and anonymous <= others[key].total():
+            missing.add(key[1])
+            rivals.update(others[key] if anonymous else ())
+    return missing, rivals
 
 
 @per_engine
@@ -133,7 +196,7 @@ def _shared(inside: Inside, group_id: str) -> Work[list[TopicPartition]]:
     return [(partition.topic, partition.index) for partition in loaded]
 
 
-def _stable(inside: Inside, group_id: str, count: int | None) -> Work[_Stable]:
+def _stable(inside: Inside, group_id: str, count: int | None, topic: str | None) -> Work[_Stable]:
     kind = yield from _group_type(inside, group_id)
     described = yield from inside.run(groups.describe_group(group_id, [kind]))
     members = described.members
@@ -151,21 +214,26 @@ def _stable(inside: Inside, group_id: str, count: int | None) -> Work[_Stable]:
         expected = "" if count is None else f", not {count}"
         raise NotYet(f"group {group_id} has {len(members)} member{'s' * (len(members) != 1)}{expected}", shown)
     if not members:
-        return _Stable(shown, 0, set())
+        return _Stable(shown, 0, set(), set())
     try:
         _check_assigned(inside, described)
     except NotYet as missing:
         raise NotYet(missing.reason, shown) from None
     held = {(each.client_id, partition) for each in members for partition in each.partitions}
-    free = (yield from _subscribed(inside, group_id)) - {key[1] for key in held}
+    if topic is None:
+        awaited = yield from _subscribed(inside, group_id)
+    else:
+        awaited = set((yield from _partitions(inside, topic)))
+        held = {key for key in held if key[1] in awaited}
+    free = awaited - {key[1] for key in held}
     if described.state != "Stable" or free:
-        what = "its partitions" if described.state != "Stable" else _names(free)
+        what = "its partitions" if described.state != "Stable" else partition_names(free)
         raise NotYet(f"group {group_id} has not assigned {what}", shown)
     committed = yield from inside.run(groups.committed_offsets(group_id, described.type))
     ranges = yield from inside.run(offsets.log_ranges(committed.keys() & {key[1] for key in held}))
     placed = {one for one, (start, end) in ranges.items() if start <= committed[one].offset <= end}
     unplaced = {key for key in held if key[1] not in placed}
-    return _Stable(shown, _changed_ms(inside, group_id), unplaced)
+    return _Stable(shown, _changed_ms(inside, group_id), unplaced, awaited)
 
 
 @per_engine
@@ -192,41 +260,61 @@ def _by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
 
 
 @per_engine
-def _readers(inside: Inside, keys: set[tuple[str, TopicPartition]]) -> Work[Counter[tuple[str, TopicPartition]]]:
-    """How many connected members of this broker's groups have these client ids and partitions."""
-    readers, clients = Counter[tuple[str, TopicPartition]](), {key[0] for key in keys}
+def _readers(inside: Inside, keys: set[tuple[str, TopicPartition]]) -> Work[Counter[Reading]]:
+    """Count the connected members of this broker's groups that have these client ids and partitions."""
+    readers, clients = Counter[Reading](), {key[0] for key in keys}
     for group in [group for shard in inside.broker.groups.runtime.shards for group in shard.groups.values()]:
         if group.type_name != groups.SHARE and any(each.client_id in clients for each in group.members.values()):
             for each in (yield from inside.run(groups.describe_group(group.group_id, [group.type_name]))).members:
                 if inside.kept(Presence).is_connected((group.group_id, each.member_id)):
-                    readers.update(key for one in each.partitions if (key := (each.client_id, one)) in keys)
+                    held = [one for one in each.partitions if (each.client_id, one) in keys]
+                    readers.update(Reading(each.client_id, one, group.group_id) for one in held)
     return readers
 
 
 # -- a lag --
 
 
-def _lag(inside: Inside, group_id: str, allowed: int, topic: str | None) -> Work[dict[str, Any]]:
-    """Counts records, as offsets also count the markers of transactions, and aborted and compacted records."""
+async def _check_lag(order: Order, group_id: str, allowed: int, topic: str | None) -> dict[str, Any]:
+    if topic is None:
+        topics = set[str]().union(*await order.on_brokers(former_topics, group_id))
+        topics |= await on_coordinator(order, group_id, _topics_read)
+    else:
+        topics = {topic}
+    if partitions := await _partitions_anywhere(order, topics):
+        return await on_coordinator(order, group_id, _lag, allowed, partitions)
+    await on_coordinator(order, group_id, _topics_read)  # a missing group is the better explanation
+    lack = f"group {group_id} has neither offsets nor a subscription to a topic that exists"
+    raise NotYet(lack if topic is None else f"topic {topic} does not exist")
+
+
+def _topics_read(inside: Inside, group_id: str) -> Work[set[str]]:
+    """Return the topics in which a group has offsets, or to which its members subscribe."""
     kind = yield from _group_type(inside, group_id)
     committed = yield from inside.run(groups.committed_offsets(group_id, kind))
-    partitions = committed.keys() | (yield from _subscribed(inside, group_id))
-    if topic is not None:
-        partitions = set((yield from _partitions(inside, topic)))
-    if not partitions:
-        raise NotYet(f"group {group_id} has neither offsets nor a subscription to a topic that exists")
-    rows: list[dict[str, Any]] = []
-    for partition in sorted(partitions):
-        offset = committed.get(partition)
-        reader = yield from inside.run(committed_reader({partition: 0 if offset is None else offset.offset}))
-        unread = yield from inside.run(count_records(reader, allowed + _COUNTED_MAX))
-        if offset is not None and offset.lag is not None:  # a share group has acknowledged some after its offset
-            unread = min(unread, offset.lag)
-        rows.append({"topic": partition[0], "partition": partition[1], "offset": offset and offset[0], "lag": unread})
-    shown: dict[str, Any] = {"group": group_id, "lag": sum(row["lag"] for row in rows), "partitions": rows}
-    if shown["lag"] > allowed:
-        behind = _names((row["topic"], row["partition"]) for row in rows if row["lag"])
-        raise NotYet(f"group {group_id} has a lag of {shown['lag']}, in {behind}", shown)
+    return {name for name, _ in (*committed, *(yield from _subscribed(inside, group_id)))}
+
+
+def _lag(inside: Inside, group_id: str, allowed: int, partitions: set[TopicPartition]) -> Work[dict[str, Any]]:
+    kind = yield from _group_type(inside, group_id)
+    # Offsets come first: a consumer that writes to one of its own topics does so before it commits.
+    committed = yield from inside.run(groups.committed_offsets(group_id, kind))
+    lags = yield from inside.run(lags_of(sorted(partitions), committed, allowed + _COUNTED_MAX))
+    if kind == groups.SHARE:
+        # Members acknowledge records after the group's offset. The coordinator's count ends at the high watermark, so
+        # it is read again: that may have passed further records since.
+        later = yield from inside.run(groups.committed_offsets(group_id, kind))
+        for one in lags.keys() & committed.keys() & later.keys():
+            if (first := committed[one].lag) is not None and (second := later[one].lag) is not None:
+                lag, left = lags[one], max(first, second)
+                readable = min(lag.readable, left)
+                lags[one] = lag._replace(readable=readable, blocked=min(lag.blocked, left - readable))
+    rows = [{"topic": one[0], "partition": one[1], "offset": lag.offset, "lag": lag.total} for one, lag in lags.items()]
+    total = sum(lag.total for lag in lags.values())
+    shown = {"group": group_id, "lag": total, "partitions": rows}
+    if total > allowed:
+        behind = partition_names(one for one, lag in lags.items() if lag.total)
+        raise NotYet("; ".join([f"group {group_id} has a lag of {total}, in {behind}", *explanations(lags)]), shown)
     return shown
 
 
@@ -256,7 +344,10 @@ async def _wait_for_records(order: Order, topic: str, count: int) -> dict[str, A
         counted = await order.on_any(_count, topic, counted)
         shown = {"topic": topic, "records": counted.records}
         if counted.records < count:
-            raise NotYet(f"topic {topic} has {counted.records} of {count} committed records", shown)
+            reason = f"topic {topic} has {counted.records} of {count} committed records"
+            if blocked := await order.on_any(_with_open_transactions, list(counted.positions)):
+                reason += f"; an open transaction holds back records in {partition_names(blocked)}"
+            raise NotYet(reason, shown)
         return shown
 
     return await order.until(attempt)
@@ -270,3 +361,9 @@ def _count(inside: Inside, topic: str, before: _Counted) -> Work[_Counted]:
     reader = yield from inside.run(committed_reader({one: before.positions.get(one, 0) for one in partitions}))
     count = yield from inside.run(count_records(reader))
     return _Counted(topic_id, reader.positions, before.records + count)
+
+
+def _with_open_transactions(inside: Inside, partitions: list[TopicPartition]) -> Work[list[TopicPartition]]:
+    watermarks = yield from inside.run(offsets.list_offsets(partitions, offsets.LATEST))
+    stable = yield from inside.run(offsets.list_offsets(partitions, offsets.LATEST, is_committed=True))
+    return [one for one in partitions if stable[one].offset < watermarks[one].offset]

@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client import quotas
+from klamm.control.consumers import watch_consumers
 from klamm.control.errors import NOT_OFFERED, ControlError, NotYet
 from klamm.control.order import Controlled, Order
 from klamm.control.report import begin_report
@@ -61,6 +62,7 @@ class KafkaControlled(Controlled):
 
     async def begin(self) -> None:
         order = self.order(_BEGIN_S)
+        await watch_consumers(order)
         await begin_report(order)
         await remember(order, has_users=self.has_users)
         self.began_ms = self.clock.time_ms()

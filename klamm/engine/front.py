@@ -6,6 +6,8 @@ import contextlib
 from collections import Counter, defaultdict, deque
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.control.consumers import NOTED_APIS, ConsumerNotes
+from klamm.control.fetches import Reading
 from klamm.control.presence import OF_MEMBERS, MemberKey
 from klamm.control.report import Row, failure_row
 from klamm.faults import rules
@@ -57,6 +59,7 @@ class Front:
         self.assigned_ms: dict[str, int] = {}
         """Group -> when one of its members last got its partitions."""
         self.generations: dict[str, int] = {}
+        self.consumers = ConsumerNotes()
         self.shared: defaultdict[str, set[TopicPartition]] = defaultdict(set)
         """Share group -> the partitions that it has fetched."""
         self._links: dict[int, WatchedLink] = {}
@@ -84,10 +87,14 @@ class Front:
     def is_connected(self, member: MemberKey) -> bool:
         return member in self._members
 
-    def fetched_since(self, time_ms: int) -> Counter[tuple[str, TopicPartition]]:
-        """Client id and partition -> on how many connections it was fetched."""
-        rows = self._fetches.values()
-        return Counter((client, one) for client, partitions, at_ms in rows if at_ms >= time_ms for one in partitions)
+    def fetched_since(self, time_ms: int) -> Counter[Reading]:
+        """Count the open connections that have fetched each partition."""
+        return Counter(
+            Reading(client_id, one, self.consumers.groups.get(link_id))
+            for link_id, (client_id, partitions, at_ms) in self._fetches.items()
+            if at_ms >= time_ms
+            for one in partitions
+        )
 
     # -- for the proxy --
 
@@ -122,6 +129,8 @@ class Front:
             return
         with contextlib.suppress(ProtocolError):
             response = exchange.response()
+            if exchange.api_key in NOTED_APIS:
+                self.consumers.note(link.id, exchange.api_key, exchange.request(), response)
             if has_errors(response):
                 self._note_failure(link, exchange, response)
             elif exchange.api_key in OF_MEMBERS:

@@ -18,6 +18,7 @@ from klamm.client.blocking import Client
 from klamm.client.operation import ANY_BROKER, FindLeaders, Operation, Send
 from klamm.client.routing import NoSuchPartition, find_topic, send_to_coordinator
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
+from klamm.control.fetches import Reading
 from klamm.control.inside import CLIENT_ID
 from klamm.control.leaders import Placement
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
@@ -36,6 +37,7 @@ from klamm.server.security.node_secret import node_login, secret_from
 from klamm.system import real_time
 
 if TYPE_CHECKING:
+    from klamm.control.consumers import ConsumerNotes
     from klamm.control.report import Row
     from klamm.engine.front import Front
     from klamm.engine.node import KafkaNode
@@ -198,26 +200,35 @@ class Outside:
         """The proxy always does."""
         yield
 
-    def fetched_since(self, wait: int, time_ms: int) -> Work[Counter[tuple[str, TopicPartition]]]:
+    def observe_consumers(self) -> Work[None]:
+        """Do nothing: the proxy always takes notes."""
+        yield
+
+    def consumer_notes(self) -> ConsumerNotes:
+        return self._front.consumers
+
+    def fetched_since(self, wait: int, time_ms: int) -> Work[Counter[Reading]]:
         if not self._cluster.is_encrypted:
             return self._front.fetched_since(time_ms)
         held = yield from self._held(lambda group, member: True)
         yield lambda: real_time.sleep(_UNSEEN_FETCH_S)
         return held
 
-    def readers(self, keys: set[tuple[str, TopicPartition]]) -> Work[Counter[tuple[str, TopicPartition]]]:
+    def readers(self, keys: set[tuple[str, TopicPartition]]) -> Work[Counter[Reading]]:
         held = yield from self._held(lambda group, member: self._front.is_connected((group.group_id, member.member_id)))
-        return Counter({key: held[key] for key in keys})
+        return Counter({reading: count for reading, count in held.items() if reading[:2] in keys})
 
-    def _held(self, counts: Callable[[groups.Group, groups.Member], bool]) -> Work[Counter[tuple[str, TopicPartition]]]:
-        """Client id and partition -> how many members have them."""
-        held = Counter[tuple[str, TopicPartition]]()
+    def _held(self, counts: Callable[[groups.Group, groups.Member], bool]) -> Work[Counter[Reading]]:
+        """Count the members that `counts` selects, by client id, partition and group."""
+        held = Counter[Reading]()
         for listed in (yield from self.run(groups.list_groups())):
             if listed.type != groups.SHARE and listed.state not in ("Empty", "Dead"):
                 with contextlib.suppress(KafkaError):  # it has been deleted
                     group = yield from self.run(groups.describe_group(listed.group_id, [listed.type]))
                     members = [each for each in group.members if counts(group, each)]
-                    held.update((each.client_id, one) for each in members for one in each.partitions)
+                    held.update(
+                        Reading(each.client_id, one, group.group_id) for each in members for one in each.partitions
+                    )
         return held
 
     def shared(self, group_id: str) -> Work[list[TopicPartition]]:

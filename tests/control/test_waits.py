@@ -1,6 +1,7 @@
 """`wait`, `records` and `events`."""
 
 import asyncio
+import contextlib
 import threading
 
 import pytest
@@ -93,12 +94,131 @@ def test_lag_and_records_count_what_is_committed(cluster):
 
     committer = Consumer({**cluster.client_config, "group.id": "g"})
     committer.commit(offsets=[TopicPartition("t", 1, 1)], asynchronous=False)
-    assert str(timed_out(cluster, group="g", lag=0)).endswith("group g has a lag of 1, in t-1")
+    assert "a lag of 2, in t-0, t-1; there is no committed offset in t-0," in str(timed_out(cluster, group="g", lag=0))
     committer.commit(offsets=[TopicPartition("t", 1, 5)], asynchronous=False)  # a marker follows
-    assert cluster.wait(group="g", lag=0)["partitions"] == [{"topic": "t", "partition": 1, "offset": 5, "lag": 0}]
-    assert timed_out(cluster, group="g", lag=0, topic="t").saw["lag"] == 1  # in the partition without an offset
+    assert timed_out(cluster, group="g", lag=0, topic="t").saw["lag"] == 1
+    committer.commit(offsets=[TopicPartition("t", 0, 1)], asynchronous=False)
+    assert cluster.wait(group="g", lag=0)["partitions"] == [
+        {"topic": "t", "partition": 0, "offset": 1, "lag": 0},
+        {"topic": "t", "partition": 1, "offset": 5, "lag": 0},
+    ]
     committer.close()
     producer.abort_transaction()
+
+
+def commit(cluster, *offsets):
+    committer = Consumer({**cluster.client_config, "group.id": "g"})
+    committer.commit(offsets=[TopicPartition(*each) for each in offsets], asynchronous=False)
+    committer.close()
+
+
+def in_transaction(cluster, transactional_id, value):
+    producer = producer_of(cluster, **{"transactional.id": transactional_id})
+    producer.init_transactions()
+    producer.begin_transaction()
+    producer.produce("t", value, partition=0)
+    producer.flush()
+    return producer
+
+
+def test_records_behind_an_open_transaction_are_lag(cluster):
+    commit(cluster, ("t", 0, 0))
+    forgotten = in_transaction(cluster, "forgotten", b"open")
+    produce(cluster, "t", b"plain")
+    in_transaction(cluster, "a", b"aborted").abort_transaction()
+    in_transaction(cluster, "b", b"committed").commit_transaction()
+    assert cluster.wait(group="g", lag=2)["lag"] == 2
+    assert str(timed_out(cluster, group="g", lag=1)).endswith("an open transaction holds back records in t-0")
+    assert str(timed_out(cluster, topic="t")).endswith("records; an open transaction holds back records in t-0")
+    forgotten.abort_transaction()
+
+
+def test_an_offset_beyond_the_log_is_no_position(cluster):
+    produce(cluster, "t", b"a", b"b")
+    commit(cluster, ("t", 0, 7))
+    failure = timed_out(cluster, group="g", lag=0)
+    assert failure.saw["lag"] == 2
+    assert "the committed offset is beyond the end of t-0" in str(failure)
+
+
+@pytest.mark.parametrize("protocol", PROTOCOLS)
+def test_a_stopped_application_has_a_lag_in_a_topic_without_offsets(cluster, protocol):
+    cluster.create_topic("u")
+    produce(cluster, "t", b"a")
+    with member(cluster, topic="t u", protocol=protocol):
+        cluster.wait(group="g", lag=0)
+    cluster.wait(group="g", members=0)
+    produce(cluster, "u", b"b")
+    assert "group g has a lag of 1, in u-0" in str(timed_out(cluster, group="g", lag=0))
+    assert cluster.wait(group="g", lag=0, topic="t")["lag"] == 0
+
+    cluster.reset()
+    cluster.create_topic("u")
+    produce(cluster, "u", b"of the next test")
+    commit(cluster, ("t", 0, 0))
+    assert cluster.wait(group="g", lag=0)["lag"] == 0
+
+
+def test_an_acknowledged_record_above_the_high_watermark_is_lag():
+    """A killed follower stays in the ISR, so the high watermark does not move."""
+    slow = {"broker.session.timeout.ms": 60_000, "replica.lag.time.max.ms": 60_000}
+    alone = {"offsets.topic.num.partitions": 1, "offsets.topic.replication.factor": 1}
+    with Cluster(brokers=2, controllers=1, topics=["t"], config=slow | alone) as cluster:
+        commit(cluster, ("t", 0, 0))
+        cluster.move(group="g", to=1)
+        cluster.move("t", 0, to=1)
+        producer = producer_of(cluster, acks=1)
+        producer.list_topics("t")
+        cluster.nodes[2].kill()
+        producer.produce("t", b"acknowledged")
+        assert producer.flush(30) == 0
+        assert str(timed_out(cluster, group="g", lag=0)).endswith("followers of t-0 have not replicated all records")
+
+
+def test_a_transaction_counts_unless_its_coordinator_calls_it_ongoing(cluster, monkeypatch):
+    """Between a commit and its markers, the log looks as it does during the transaction."""
+    commit(cluster, ("t", 0, 0))
+    producer = in_transaction(cluster, "p", b"a")
+    assert cluster.wait(group="g", lag=0)["lag"] == 0
+    monkeypatch.setattr("klamm.coordinators.transactions.markers.TransactionMarkers.begin", lambda *_: None)
+    producer.commit_transaction()
+    assert timed_out(cluster, group="g", lag=0).saw["lag"] == 1
+
+
+@contextlib.contextmanager
+def pausing(cluster, group, topics, paused_topic):
+    """Run a member that pauses the partitions of one of its topics."""
+    consumer, paused = Consumer({**cluster.client_config, "group.id": group, "log_level": 0}), []
+
+    def pause(consumer, partitions):
+        consumer.assign(partitions)
+        paused.extend(each for each in partitions if each.topic == paused_topic)
+        consumer.pause(paused)
+
+    consumer.subscribe(topics, on_assign=pause)
+    with contextlib.closing(consumer):
+        wait_until(lambda: (consumer.poll(0.01), paused)[1])
+        yield
+
+
+def test_a_wait_for_a_group_can_leave_out_a_paused_topic(cluster):
+    cluster.create_topic("changelog")
+    cluster.create_topic("unread")
+    with pausing(cluster, "g", ["t", "changelog"], "changelog"):
+        assert cluster.wait(group="g", members=1, topic="t")["state"] == "Stable"
+        with pytest.raises(ControlError, match=r"has not fetched changelog-0.* pass `topic`"):
+            cluster.wait(group="g", members=1, timeout=0.1)
+        assert "has not assigned unread-0" in str(timed_out(cluster, group="g", topic="unread"))
+        assert "topic none does not exist" in str(timed_out(cluster, group="g", topic="none"))
+    with pytest.raises(ControlError, match="topic has no effect with members=0"):
+        cluster.wait(group="g", members=0, topic="t")
+
+
+def test_groups_with_one_client_id_are_told_apart(cluster):
+    with pausing(cluster, "idle", ["t"], "t"), member(cluster):
+        cluster.wait(group="g", members=1)
+        with pytest.raises(ControlError, match="group idle is stable, but has not fetched t-0, t-1"):
+            cluster.wait(group="idle", timeout=0.2)
 
 
 def test_other_tasks_run_during_a_wait(cluster):

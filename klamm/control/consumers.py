@@ -1,0 +1,122 @@
+"""Remembers what consumers' requests reveal and a coordinator does not keep: the waits for groups need it.
+
+A group forgets the subscription of a member that has left, although its application may only be restarting. And a Fetch
+request does not name its group, but a FindCoordinator request on the same connection does.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Hashable
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.control.inside import per_engine
+from klamm.kproto import apis
+from klamm.kproto.errors import ProtocolError
+
+if TYPE_CHECKING:
+    from klamm.control.inside import Inside
+    from klamm.control.order import Order
+    from klamm.kproto.request import RequestContext
+    from klamm.kproto.schema import Message
+    from klamm.runtime.steps import Work
+    from klamm.server.broker import Broker
+    from klamm.server.network.call import Call
+
+NOTED_APIS: Final = frozenset(
+    {apis.FIND_COORDINATOR, apis.JOIN_GROUP, apis.CONSUMER_GROUP_HEARTBEAT, apis.DELETE_GROUPS}
+)
+_KEPT_MAX: Final = 10_000
+"""The limit for groups, for the topics of one group, and for connections. The oldest entry is dropped."""
+
+
+class ConsumerNotes:
+    """The notes of one broker, or of the proxy in front of a Kafka broker."""
+
+    def __init__(self) -> None:
+        self.topics: dict[str, dict[str, None]] = {}
+        """Group -> all topics to which a member has subscribed."""
+        self.groups: dict[Hashable, str] = {}
+        """Connection -> the last group whose coordinator it has looked up."""
+
+    def note(self, connection: Hashable, api_key: int, request: Any, response: Any) -> None:
+        """Record a request of one of the `NOTED_APIS`."""
+        if api_key == apis.FIND_COORDINATOR:
+            if request.key_type == 0 and len(keys := request.coordinator_keys or [request.key]) == 1:
+                _put(self.groups, connection, keys[0])
+        elif api_key == apis.DELETE_GROUPS:
+            for row in response.results:
+                if not row.error_code:
+                    self.topics.pop(row.group_id, None)
+        elif not response.error_code and (names := _subscription(api_key, request)):
+            known = self.topics.get(request.group_id, {})
+            _put(self.topics, request.group_id, known)
+            for name in names[:_KEPT_MAX]:
+                _put(known, name, None)
+
+
+def _put(entries: dict[Any, Any], key: Hashable, value: object) -> None:
+    entries.pop(key, None)
+    entries[key] = value
+    if len(entries) > _KEPT_MAX:
+        del entries[next(iter(entries))]
+
+
+def _subscription(api_key: int, request: Any) -> list[str]:
+    if api_key != apis.JOIN_GROUP:
+        return list(request.subscribed_topic_names or ())
+    from klamm.kproto.consumer_protocol import ConsumerProtocolSubscription
+
+    if request.protocol_type == "consumer" and request.protocols:
+        with contextlib.suppress(ProtocolError):  # the coordinator does not check the bytes either
+            return ConsumerProtocolSubscription.decode_from(request.protocols[0].metadata, 2, 0)[0].topics
+    return []
+
+
+class ConsumerObserver:
+    """The `Observer` that fills a broker's notes."""
+
+    def __init__(self, broker: Broker) -> None:
+        self.notes = ConsumerNotes()
+
+    def wants(self, context: RequestContext) -> bool:
+        return context.api_key in NOTED_APIS
+
+    def began(self, call: Call) -> None:
+        pass
+
+    def ended(self, call: Call, response: Message | None) -> None:
+        if call.request is not None and response is not None and call.connection is not None:
+            self.notes.note(call.connection.id, call.context.api_key, call.request, response)
+
+
+async def watch_consumers(order: Order) -> None:
+    """Start taking notes in all brokers. A reset clears the subscriptions."""
+    order.cluster.on_reset["subscriptions"] = _forget
+    await order.repeat("consumers", _observe_consumers)
+
+
+async def _forget(order: Order) -> None:
+    await order.on_brokers(_forget_subscriptions)
+
+
+@per_engine
+def _observe_consumers(inside: Inside) -> Work[None]:
+    inside.broker.observe(inside.kept(ConsumerObserver), True)
+    yield
+
+
+@per_engine
+def consumer_notes(inside: Inside) -> ConsumerNotes:
+    return inside.kept(ConsumerObserver).notes
+
+
+def _forget_subscriptions(inside: Inside) -> Work[None]:
+    consumer_notes(inside).topics.clear()
+    yield
+
+
+def former_topics(inside: Inside, group_id: str) -> Work[list[str]]:
+    """Return the topics to which members of a group have subscribed at this broker."""
+    yield
+    return list(consumer_notes(inside).topics.get(group_id, ()))

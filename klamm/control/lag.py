@@ -1,0 +1,123 @@
+"""Counts the records of a partition that a group has not processed, for `wait(group=..., lag=...)`.
+
+The count is an upper bound: a record counts unless it is known to be processed or not committed. Offsets alone cannot
+give it, because they include transaction markers and aborted and compacted records.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping
+from typing import Final
+
+from klamm.client import offsets
+from klamm.client.groups import Committed
+from klamm.client.operation import FindCoordinators, Operation, Send, check
+from klamm.client.reading import Reader, fetch_marked, open_batch
+from klamm.control.records import count_records
+from klamm.kproto import records
+from klamm.kproto.messages.list_transactions import ListTransactionsRequest
+from klamm.kproto.request import TopicPartition
+from klamm.tuples import NamedTuple
+
+_FETCH_BYTES: Final = 1024 * 1024
+
+
+class Lag(NamedTuple):
+    """The unprocessed records of one partition.
+
+    `readable`: consumers can fetch them now. `blocked`: they follow an open transaction, or are part of one that is
+    ending. `unreplicated`: they are above the high watermark, although a producer with acks=1 has its response.
+    `offset`: the committed one, or None. `log_end`: the offset after the leader's last record.
+    """
+
+    offset: int | None
+    log_end: int
+    readable: int
+    blocked: int
+    unreplicated: int
+
+    @property
+    def total(self) -> int:
+        return self.readable + self.blocked + self.unreplicated
+
+
+def lags_of(
+    partitions: Collection[TopicPartition], committed: Mapping[TopicPartition, Committed], limit: int
+) -> Operation[dict[TopicPartition, Lag]]:
+    """Return the lag of each partition. Counting stops soon after `limit` readable records of a partition."""
+    # All three ends only grow, so in this order no record falls between two of them.
+    ranges = yield from offsets.log_ranges(partitions, is_committed=True)
+    watermarks = yield from offsets.list_offsets(partitions, offsets.LATEST)
+    log_ends = yield from offsets.list_offsets(partitions, offsets.LATEST, is_replicated=False)
+    has_transactions = any(watermarks[one].offset > stable_end for one, (_, stable_end) in ranges.items())
+    ongoing = (yield from _ongoing_producers()) if has_transactions else set()
+    lags = {}
+    for one, (start, stable_end) in ranges.items():
+        offset = committed[one].offset if one in committed else None
+        watermark, log_end = watermarks[one].offset, log_ends[one].offset
+        # A consumer without a valid offset may start from the beginning.
+        position = start if offset is None or offset > log_end else max(offset, start)
+        readable = yield from count_records(Reader({one: position}, {one: stable_end}, is_committed=True), limit)
+        blocked = yield from _count_blocked(one, max(position, stable_end), watermark, ongoing)
+        lags[one] = Lag(offset, log_end, readable, blocked, max(log_end - max(position, watermark), 0))
+    return lags
+
+
+def _ongoing_producers() -> Operation[set[int]]:
+    """Return the ids of the producers whose transaction has been neither committed nor aborted."""
+    producer_ids = set()
+    for broker_id in (yield FindCoordinators()):
+        response = yield Send(broker_id, ListTransactionsRequest(state_filters=["Ongoing"], producer_id_filters=[]))
+        check(response)
+        producer_ids |= {row.producer_id for row in response.transaction_states}
+    return producer_ids
+
+
+def _count_blocked(partition: TopicPartition, offset: int, end: int, ongoing: set[int]) -> Operation[int]:
+    """Count the records from `offset` to `end` that are committed, or that may be.
+
+    A commit returns before its markers are written. A transaction without a marker therefore counts, unless its
+    coordinator has reported it as `ongoing`. Its producer's earlier transactions had their markers by then, so the
+    search for markers continues to the current end of the log.
+    """
+    count, undecided = 0, Counter[int]()
+    while offset < end or undecided:
+        before = offset
+        for batch, _ in (yield from fetch_marked(partition, offset, _FETCH_BYTES)).batches():
+            offset = max(offset, batch.next_offset)
+            if batch.is_control:
+                marker = next((yield from open_batch(batch)), None)
+                size = undecided.pop(batch.producer_id, 0)
+                count += size if marker is None or records.control_type(marker.key) != records.CONTROL_ABORT else 0
+            elif batch.base_offset < end:
+                size = min(batch.count, batch.next_offset - before)
+                if batch.is_transactional:
+                    undecided[batch.producer_id] += size
+                else:
+                    count += size
+            yield
+        if offset == before:
+            break
+    return count + sum(size for producer_id, size in undecided.items() if producer_id not in ongoing)
+
+
+def partition_names(partitions: Iterable[TopicPartition]) -> str:
+    """Format partitions for a message, such as "orders-0, orders-1"."""
+    names = [f"{topic}-{index}" for topic, index in sorted(partitions)]
+    return ", ".join(names[:10]) + (f" and {len(names) - 10} more" if len(names) > 10 else "")
+
+
+def explanations(lags: Mapping[TopicPartition, Lag]) -> list[str]:
+    """Return the reasons, other than a slow consumer, why these lags may never reach zero."""
+    behind = {one: lag for one, lag in lags.items() if lag.total}
+    reasons = {
+        "there is no committed offset in {}, so all records there count. A consumer that starts at latest commits one "
+        "only after it has read a record in that partition": [one for one, lag in behind.items() if lag.offset is None],
+        "the committed offset is beyond the end of {}, so all records there count": [
+            one for one, lag in behind.items() if lag.offset is not None and lag.offset > lag.log_end
+        ],
+        "an open transaction holds back records in {}": [one for one, lag in behind.items() if lag.blocked],
+        "the followers of {} have not replicated all records": [one for one, lag in behind.items() if lag.unreplicated],
+    }
+    return [text.format(partition_names(partitions)) for text, partitions in reasons.items() if partitions]
