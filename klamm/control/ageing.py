@@ -48,7 +48,7 @@ class Aged:
 
 
 async def advance(order: Order, *, by: Milliseconds) -> dict[str, Any]:
-    await order.require_all_brokers()
+    await order.require_all_brokers(includes_stopped=True)
     await order.until(partial(_check_leaders, order))
     await _next_millisecond(order)  # brokers notice the connections that clients have just closed
     await order.until(lambda: order.on_brokers(sessions.check_known, by))

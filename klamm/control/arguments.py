@@ -1,6 +1,6 @@
 """Checks the arguments of a control against the annotations of its function.
 
-Numbers and booleans may come as text, as from a command line. Text is never taken for anything else.
+Numbers, booleans and comma-separated lists may come as strings, as from a command line.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 import inspect
 import math
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from datetime import timedelta
 from typing import Any, Final, Literal, NewType, get_args, get_origin, get_type_hints
 
@@ -68,6 +68,11 @@ def _converted(name: str, value: object, kind: Any) -> object:
         if not isinstance(value, str) or value.lower() not in get_args(kind):
             raise _refused(name, f"one of {', '.join(get_args(kind))}", value)
         return value.lower()
+    if get_origin(kind) is Collection:
+        items = [each.strip() for each in value.split(",") if each.strip()] if isinstance(value, str) else value
+        if not isinstance(items, list | tuple | set | frozenset):
+            raise _refused(name, "a list", value)
+        return [_converted(f"each item of {name}", item, get_args(kind)[0]) for item in items]
     if get_origin(kind) is Mapping:
         if not isinstance(value, Mapping) or not all(isinstance(each, str | int | float) for each in value.values()):
             raise _refused(name, "an object with names and values", value)

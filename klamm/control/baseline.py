@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from collections.abc import Collection, Iterator, Mapping
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from klamm.control.errors import NotYet
 from klamm.control.inside import per_engine
@@ -16,6 +16,16 @@ if TYPE_CHECKING:
     from klamm.control.order import Order
     from klamm.kproto.schema import Message
 
+Kept = Literal["users", "acls", "quotas", "settings"]
+"""What a reset can leave as it is. Delegation tokens belong to the users, and feature levels to the settings."""
+
+_PARTS: Final[Mapping[Kept, tuple[str, ...]]] = {
+    "users": ("scram_credentials", "delegation_tokens"),
+    "acls": ("acls",),
+    "quotas": ("client_quotas",),
+    "settings": ("configs",),
+}
+"""The fields of the metadata image that each kind has."""
 _RECORDS_PER_BATCH = 1000
 
 
@@ -36,12 +46,13 @@ def _without_topics(inside: Inside) -> Work[MetadataImage]:
     return image._replace(cluster=EMPTY.cluster, topics=EMPTY.topics, configs=configs)
 
 
-async def restore_metadata(order: Order, baseline: Baseline) -> None:
+async def restore_metadata(order: Order, baseline: Baseline, keep: Collection[Kept]) -> None:
     async def attempt() -> None:
-        if not any([await order.on(node, _restore, baseline.image) for node in order.running]):
+        if not any([await order.on(node, _restore, baseline.image, keep) for node in order.running]):
             raise NotYet("the cluster has no active controller: most of the controllers must be running")
 
-    await order.until(lambda: order.on_any(restore_features, baseline.image.features))
+    if "settings" not in keep:
+        await order.until(lambda: order.on_any(restore_features, baseline.image.features))
     await order.until(attempt)
 
 
@@ -77,13 +88,14 @@ def restore_features(inside: Inside, levels: Mapping[str, int]) -> Work[None]:
         check(*(yield from inside.run(send_to_controller(request, lambda response: [response]))))
 
 
-def _restore(inside: Inside, wanted: MetadataImage) -> Work[bool]:
+def _restore(inside: Inside, wanted: MetadataImage, keep: Collection[Kept]) -> Work[bool]:
     """Returns whether this is the active controller. Passwords are not known, so requests could not do this."""
     from klamm.log.machine import Decision
 
     metadata = inside.broker.metadata
     if not metadata.is_active:
         return False
+    wanted = wanted._replace(**{name: getattr(metadata.image, name) for kind in keep for name in _PARTS[kind]})
     for records in in_parts(list(_changes(metadata.image, wanted)), _RECORDS_PER_BATCH):
         yield from waited(metadata.execute(lambda: Decision(None, records)))  # noqa: B023  # awaited here
     return True

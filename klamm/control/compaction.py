@@ -23,7 +23,7 @@ _READ_BYTES: Final = 65536
 
 
 async def compact(order: Order, *, topic: str) -> dict[str, Any]:
-    await order.require_all_brokers()
+    await order.require_all_brokers(includes_stopped=True)
     await order.settle()
     count = max(await order.on_brokers(_check_topic, topic))
 

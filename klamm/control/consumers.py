@@ -93,7 +93,7 @@ class ConsumerObserver:
 async def watch_consumers(order: Order) -> None:
     """Start taking notes in all brokers. A reset clears the subscriptions."""
     order.cluster.on_reset["subscriptions"] = _forget
-    await order.repeat("consumers", _observe_consumers)
+    await order.cluster.repeat("consumers", _observe_consumers)
 
 
 async def _forget(order: Order) -> None:

@@ -35,6 +35,9 @@ class Identity(Protocol):
     @property
     def roles(self) -> Sequence[str]: ...
 
+    @property
+    def cluster_id(self) -> str: ...
+
 
 class Node(Protocol):
     """A node in this process or in a child, as `klamm.launch` runs it."""
@@ -75,9 +78,15 @@ class Controlled:
         """What was declared for the start."""
         self.on_rules: Callable[[], None] = lambda: None
         """Called when the controls have fault rules, for which a broker that starts again must wait."""
+        self.holds_restarted = False
+        """Whether a broker that starts again holds its clients until the `repeated` functions have run."""
         self.down: dict[int, asyncio.Future[None]] = {}
         """The nodes that a control has ended. Each future is resolved when its node serves again."""
         self._kept: dict[Callable[[], Any], Any] = {}
+
+    @property
+    def cluster_id(self) -> str:
+        return next(iter(self.nodes.values())).serving.cluster_id
 
     @property
     def brokers(self) -> list[Node]:
@@ -110,7 +119,7 @@ class Controlled:
         from klamm.control.report import begin_report
 
         order = self.order(0)
-        await order.repeat("members", watch_members)
+        await self.repeat("members", watch_members)
         await watch_consumers(order)
         await begin_report(order)
         await remember_metadata(order)
@@ -125,6 +134,11 @@ class Controlled:
 
         return [each for of_node in await asyncio.gather(*map(results, self.brokers)) for each in of_node]
 
+    async def repeat(self, key: Hashable, function: Callable[..., Any], *arguments: Any) -> None:
+        """Call a function inside the running brokers, and in each that starts later. This replaces that of `key`."""
+        self.repeated[key] = function, arguments
+        await self.on_running(function, *arguments)
+
     async def end_node(self, node: Node, *, is_clean: bool) -> None:
         """Stop or kill a node. Its owner does not take that for a failure."""
         self.down.setdefault(node.serving.node_id, asyncio.get_running_loop().create_future())
@@ -135,9 +149,14 @@ class Controlled:
         await node.start()
         if (back := self.down.pop(node.serving.node_id, None)) is not None:
             back.set_result(None)
+        if node not in self.brokers:
+            return
         with contextlib.suppress(KafkaError):  # it has ended again
-            for function, arguments in list(self.repeated.values()) if node in self.brokers else ():
-                await node.call(function, arguments)
+            for key in list(self.repeated):
+                if key in self.repeated:  # a control can replace or remove it during the previous call
+                    await node.call(*self.repeated[key])
+            if self.holds_restarted:
+                await node.call(admit_clients, ())
 
 
 class Order:
@@ -145,6 +164,7 @@ class Order:
 
     def __init__(self, cluster: Controlled, timeout_s: float) -> None:
         self.cluster = cluster
+        self.timeout_s = timeout_s
         self._deadline_ms = cluster.clock.monotonic_ms() + 1000 * timeout_s
         self.missing: NotYet | None = None
 
@@ -179,11 +199,6 @@ class Order:
     async def on_brokers(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> list[R]:
         """The same inside all running brokers, at the same time."""
         return list(await asyncio.gather(*(node.call(function, arguments) for node in self.brokers)))
-
-    async def repeat(self, key: Hashable, function: InNode[P, object], *arguments: P.args, **_: P.kwargs) -> None:
-        """The same, and again in each broker that starts later, until `key` is used for another function."""
-        self.cluster.repeated[key] = function, arguments
-        await asyncio.gather(*(node.call(function, arguments) for node in self.brokers))
 
     def waits_for(self, reason: str) -> None:
         """Name the reason for a timeout in the next step."""
@@ -220,11 +235,30 @@ class Order:
 
         await self.until(attempt)
 
-    async def require_all_brokers(self) -> None:
-        """Raises ControlError if the cluster has brokers that were started elsewhere, such as in other containers."""
-        if others := sorted(set(await self.on_any(_live_brokers)) - self.cluster.nodes.keys()):
-            message = f"broker {others[0]} was started elsewhere, and this needs all: use klamm start --brokers"
-            raise ControlError(CONFLICT, message)
+    async def require_all_brokers(self, *, includes_stopped: bool = False) -> None:
+        """Raise ControlError if the cluster has a broker that was started elsewhere, such as in another container.
+
+        A control that deletes data passes `includes_stopped`: a broker that is down still owns its partitions.
+        """
+        registered = await self.on_any(_registered_brokers)
+        for node_id in sorted(registered.keys() - self.cluster.nodes.keys()):
+            if registered[node_id]:
+                message = f"broker {node_id} was started elsewhere, and this needs all: use klamm start --brokers"
+                raise ControlError(CONFLICT, message)
+            if includes_stopped:
+                message = (
+                    f"broker {node_id} was started elsewhere and is not running, so this would delete its data too: "
+                    f"use klamm start --brokers, or unregister broker {node_id} if it is gone for good"
+                )
+                raise ControlError(CONFLICT, message)
+
+
+def admit_clients(inside: Inside) -> Work[None]:
+    """Release the client requests that a broker has held since its startup."""
+    from klamm.server.network.injected_fault import faults_of
+
+    faults_of(inside.broker).admit_clients("")
+    yield
 
 
 def _metadata_offset(inside: Inside) -> Work[int]:
@@ -238,6 +272,8 @@ def _applied(inside: Inside, offset: int) -> Work[None]:
     yield inside.broker.replicas.applied()
 
 
-def _live_brokers(inside: Inside) -> Work[list[int]]:
+def _registered_brokers(inside: Inside) -> Work[dict[int, bool]]:
+    """Return whether each registered broker is running, by its id."""
     yield
-    return inside.broker.metadata.image.cluster.unfenced
+    cluster = inside.broker.metadata.image.cluster
+    return {node_id: node_id in cluster.unfenced for node_id in cluster.brokers}

@@ -40,16 +40,18 @@ class _Heard(NamedTuple):
     at_ms: float
     interval_ms: float
     has_left: bool
+    client_id: str | None
 
 
 class Presence:
     """An `Observer` of the requests of members."""
 
     def __init__(self, broker: Broker) -> None:
-        self._clock = broker.clock
+        self._broker, self._clock = broker, broker.clock
         self._heard: dict[MemberKey, _Heard] = {}
         self._kept_max = _KEPT_MIN
-        self._unaware: set[MemberKey] = set()
+        self._unaware: dict[MemberKey, float] = {}
+        """Expelled members that have not learned of it, each with the monotonic time at which it is overdue."""
         self._refused: dict[MemberKey, str | None] = {}
         """With their client ids: expelled members that know it, and have not joined again."""
         self._pending: dict[Connection, Call] = {}
@@ -73,21 +75,60 @@ class Presence:
         """The time between its heartbeats."""
         return self._heard[member].interval_ms if member in self._heard else _USUAL_INTERVAL_MS
 
-    def expelling(self, member: MemberKey) -> None:
-        if member in self._heard:
-            self._unaware.add(member)
-
-    def unaware(self) -> list[MemberKey]:
-        """Expelled members that have not given up their partitions yet. One that is overdue is left out.
-
-        They learn of it with their next heartbeat, and some fetch on until their application polls and they join again.
-        """
-        now_ms = self._clock.monotonic_ms()
-        self._unaware = {
+    def expected(self) -> set[MemberKey]:
+        """Return the members that may still be running, including expelled ones that have not learned of it."""
+        members = [
+            (group_id, member_id)
+            for shard in self._broker.groups.runtime.shards
+            for group_id, group in shard.groups.items()
+            for member_id in group.members
+        ]
+        due_ms = {member: self._due_ms(member) for member in members} | self._unaware
+        now_ms, waiting = self._clock.monotonic_ms(), self.waiting()
+        return {
             member
-            for member in self._unaware
-            if self.is_connected(member)
-            and now_ms < self._heard[member].at_ms + self._heard[member].interval_ms + _LATE_MS
+            for member, at_ms in due_ms.items()
+            if member in waiting or (not self._is_gone(member) and (now_ms < at_ms or self.is_connected(member)))
+        }
+
+    def _due_ms(self, member: MemberKey) -> float:
+        """Return the monotonic time by which a running member sends its next heartbeat.
+
+        A member that has sent nothing to this coordinator, for example after a restart, is still looking for it.
+        """
+        runtime, heard = self._broker.groups.runtime, self._heard.get(member)
+        shard = runtime.shard(member[0])
+        loaded_ms = next(active.loaded_ms for active in runtime.active if active.shard is shard)
+        if heard is None or heard.at_ms < loaded_ms:
+            return loaded_ms + SILENCE_MS
+        return heard.at_ms + heard.interval_ms + _LATE_MS
+
+    def _is_gone(self, member: MemberKey) -> bool:
+        """Return whether the member has left, or its client has closed both its group and its fetch connections."""
+        heard = self._heard.get(member)
+        if heard is None or heard.has_left:
+            return heard is not None
+        if _is_open(heard.connection) or heard.connection.was_closed_by_node:
+            return False
+        fetches = (
+            each.known_headers.get(apis.FETCH) for _, each in self._broker.listeners.connections() if _is_open(each)
+        )
+        return not any(header is not None and header.context.client_id == heard.client_id for header in fetches)
+
+    def expelling(self, member: MemberKey) -> None:
+        self._unaware[member] = self._due_ms(member)
+
+    def unaware(self, held_ms: float) -> list[MemberKey]:
+        """Return the expelled members that have not given up their partitions yet, except those that are overdue.
+
+        A member learns of it with its next heartbeat, and some fetch on until their application polls. `held_ms` is how
+        long a control has held their requests; that time does not count.
+        """
+        now_ms, waiting = self._clock.monotonic_ms(), self.waiting()
+        self._unaware = {
+            member: due_ms
+            for member, due_ms in self._unaware.items()
+            if member in waiting or (now_ms < due_ms + held_ms and not self._is_gone(member))
         }
         self._refused = {
             member: client_id
@@ -116,7 +157,7 @@ class Presence:
             interval_ms = max(before.interval_ms, now_ms - before.at_ms)
         # A static member that leaves stays in its group until its session ends.
         has_left = getattr(request, "member_epoch", 0) < 0
-        self._heard[member] = _Heard(call.connection, now_ms, interval_ms, has_left)
+        self._heard[member] = _Heard(call.connection, now_ms, interval_ms, has_left, call.context.client_id)
         if self._unaware or self._refused:
             self._note_return(call.context, request, getattr(response, "error_code", 0))
         if len(self._heard) + len(self._pending) > self._kept_max:
@@ -131,7 +172,7 @@ class Presence:
         member = request.group_id, request.member_id
         is_join = context.api_key == apis.JOIN_GROUP or getattr(request, "member_epoch", None) == 0
         if member in self._unaware and (error_code or is_join):
-            self._unaware.remove(member)
+            del self._unaware[member]
             if not is_join:
                 self._refused[member] = context.client_id
         elif is_join:  # a classic member has a new id

@@ -1,9 +1,8 @@
 """What must not go back in a `restore`, because connected clients remember it.
 
 Producer ids: one that is given out twice loses records as duplicates. Leader epochs: clients ignore metadata with lower
-ones. Transactional ids: a producer with a higher epoch than its coordinator's is fenced. Sequence numbers are
-forgotten instead, as any one is accepted from an unknown producer. Members are expelled, so that they give up their
-positions.
+ones. Transactional ids: a producer with a higher epoch than its coordinator's is fenced. Members are expelled, so
+that they give up their positions. `sequences.py` and `schema_ids.py` have the parts that `reset` needs too.
 """
 
 from __future__ import annotations
@@ -20,8 +19,9 @@ from klamm.control.groups import commit, remove_members
 from klamm.control.inside import Inside, check_loaded
 from klamm.control.order import Order
 from klamm.control.presence import OF_MEMBERS, SILENCE_MS, MemberKey, Presence
-from klamm.control.replicas import PartitionKey, await_replication
-from klamm.control.returning import keep_counts, read_topics
+from klamm.control.replicas import PartitionKey, await_replication, positions
+from klamm.control.returning import continue_epochs, keep_counts, leader_epochs, read_topics
+from klamm.control.sequences import ByTopic, carry_over
 from klamm.control.topics import Deleted
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
@@ -54,6 +54,7 @@ class Known(NamedTuple):
 
     image: MetadataImage
     transactions: Mapping[str, Transaction]
+    sequences: ByTopic
 
 
 def transactions_of(brokers: Iterable[Broker]) -> dict[str, Transaction]:
@@ -86,7 +87,9 @@ async def continue_metadata(
     await order.settle()
     await order.until(attempt)
     await order.settle()
-    order.cluster.kept(Deleted).names.update(known.image.topics.by_name.keys() - wanted.topics.by_name.keys())
+    deleted = known.image.topics.by_name.keys() - wanted.topics.by_name.keys()
+    order.cluster.kept(Deleted).names.update(deleted)
+    await continue_epochs(order, {name: epoch for name, epoch in leader_epochs(known.image).items() if name in deleted})
 
 
 def _write_metadata(
@@ -139,17 +142,10 @@ def _create_internal(inside: Inside, topic: str) -> Work[None]:
 
 async def continue_producers(order: Order, known: Known) -> None:
     await await_replication(order)
-    await order.on_brokers(_forget_sequences)
+    await carry_over(order, known.sequences, {key: each.next_offset for key, each in (await positions(order)).items()})
     if known.transactions:
         await _await_coordinators(order, TRANSACTION_STATE_TOPIC)
         await order.until(lambda: order.on_brokers(_adopt, known.transactions))
-
-
-def _forget_sequences(inside: Inside) -> Work[None]:
-    for log in list(inside.broker.log_dirs.logs.values()):
-        if log.producers.producers:
-            log.forget_producers()
-            yield
 
 
 def _adopt(inside: Inside, transactions: Mapping[str, Transaction]) -> Work[None]:
@@ -188,6 +184,7 @@ class FormerMembers:
         intervals_ms: dict[MemberKey, float] = {}
         topics: dict[str, int] = {}
         groups: set[str] = set()
+        await order.until(lambda: order.cluster.on_running(check_loaded))
         for node in order.cluster.running_brokers:
             groups |= await order.on(node, _groups)
             intervals_ms |= await order.on(node, _intervals_ms)
@@ -256,8 +253,9 @@ def _groups(inside: Inside) -> Work[set[str]]:
 
 
 def _intervals_ms(inside: Inside) -> Work[dict[MemberKey, float]]:
-    members = yield from sessions.members(inside)
-    return {member: inside.kept(Presence).interval_ms(member) for member, is_alive in members.items() if is_alive}
+    yield
+    presence = inside.kept(Presence)
+    return {member: presence.interval_ms(member) for member in sorted(presence.expected())}
 
 
 def _observe(inside: Inside, observer: FormerMembers, is_on: bool) -> Work[None]:

@@ -68,7 +68,7 @@ async def begin_report(order: Order) -> None:
         await order.cluster.on_running(_forget)
 
     order.cluster.on_reset["report"] = forget
-    await order.repeat("report", _watch)
+    await order.cluster.repeat("report", _watch)
 
 
 def _without_repetitions(rows: list[Row]) -> list[Row]:

@@ -1,60 +1,84 @@
 """The control `reset`: the state after the start, while clients stay connected.
 
-The internal topics stay, so that clients keep their coordinators. Topics go before groups: a member that joins again
-finds no record of the last test.
+Client requests are held while topics and groups are replaced, so no client sees a state in between. Produce requests
+stay held until the expelled members have given up their positions, because those would read the new records twice.
+The internal topics stay, so that clients keep their coordinators.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from klamm.client import groups, topics
-from klamm.control.baseline import Baseline, restore_metadata
-from klamm.control.errors import NotYet
+from klamm.control import sequences
+from klamm.control.baseline import Baseline, Kept, restore_metadata
+from klamm.control.deletion_report import report_deletion
+from klamm.control.errors import CONFLICT, ControlError, NotYet
 from klamm.control.groups import commit, group_of, remove_members
+from klamm.control.hold import hold_requests, released_at_exit
 from klamm.control.inside import Inside
+from klamm.control.open_transactions import GRACE_MS, abort_transactions, drain_transactions
 from klamm.control.order import Order
 from klamm.control.presence import Presence
 from klamm.control.returning import prepare_return
+from klamm.control.schema_ids import reserve_schema_ids
 from klamm.control.seeding import Seed, plant
 from klamm.control.topics import Deleted
-from klamm.kproto import errors
+from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import Work
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
-if TYPE_CHECKING:
-    from klamm.coordinators.transactions.transaction_shard import TransactionShard
-    from klamm.log.machine import Decision
 
-
-async def reset(order: Order) -> dict[str, Any]:
-    await order.require_all_brokers()
-    for forget in list(order.cluster.on_reset.values()):
+async def reset(order: Order, *, keep: Collection[Kept] = ()) -> dict[str, Any]:
+    await order.require_all_brokers(includes_stopped=True)
+    await order.on_brokers(_check_deletable)
+    cluster, seed = order.cluster, order.cluster.seed or Seed()
+    for forget in list(cluster.on_reset.values()):
         await forget(order)
+    async with released_at_exit(order):
+        await drain_transactions(order, GRACE_MS, GRACE_MS)
+        held_since_ms = cluster.clock.monotonic_ms()
+        await hold_requests(order, None)
+        await order.settle()
+        await restore_metadata(order, cluster.kept(Baseline), keep)
+        await order.settle()
+        await abort_transactions(order)
+        await reserve_schema_ids(order)
+        deleted_topics = await _replace_topics(order, seed)
+        deleted_groups: set[str] = set()
+        await order.until(partial(_dissolve_groups, order, deleted_groups))
+        await plant(Seed(schemas=seed.schemas), order)
+        await hold_requests(order, [apis.PRODUCE])
+        held_ms = cluster.clock.monotonic_ms() - held_since_ms
+        await order.until(lambda: order.on_brokers(_check_aware, held_ms))
+        await plant(Seed(records=seed.records), order)
+        await order.until(lambda: order.on_brokers(_finish))
     await order.settle()
-    await restore_metadata(order, order.cluster.kept(Baseline))
-    await order.settle()
-    await order.until(lambda: order.on_brokers(_abort_transactions))
-    await order.until(partial(_delete_all, order))
-    await order.settle()
-    if (seed := order.cluster.seed) is not None:
-        await plant(Seed(seed.topics), order)
-    dissolved: set[str] = set()
-    await order.until(partial(_dissolve_groups, order, dissolved))
-    await await_expelled(order)
-    if seed is not None:
-        await plant(seed._replace(topics=()), order)
-    await order.until(lambda: order.on_brokers(_finish))
-    await order.settle()
-    return {}
+    return report_deletion(order, "reset", topics=deleted_topics, groups=deleted_groups)
 
 
-async def _delete_all(order: Order) -> None:
-    declared = (order.cluster.seed or Seed()).topics
-    await prepare_return(order, {topic.name: max(topic.partitions, 0) for topic in declared})
-    order.cluster.kept(Deleted).names.update(await order.on_any(_delete_topics))
+async def _replace_topics(order: Order, seed: Seed) -> set[str]:
+    """Delete all topics and create the declared ones. Returns the names of the deleted topics."""
+    counts = {topic.name: max(topic.partitions, 0) for topic in seed.topics}
+    await order.until(partial(prepare_return, order, counts))
+    await order.cluster.on_running(sequences.watch_sequences)
+    deleted: set[str] = set()
+
+    async def delete() -> None:
+        names = await order.on_any(_topic_names)
+        deleted.update(names)  # before the request, whose response can be lost
+        await order.on_any(_delete_topics, names)
+
+    await order.until(delete)
+    order.cluster.kept(Deleted).names.update(deleted)
+    await order.settle()
+    last_sequences = sequences.merged(await order.cluster.on_running(sequences.read_sequences))
+    await plant(Seed(seed.topics), order)
+    await sequences.carry_over(order, last_sequences, {})
+    return deleted
 
 
 async def _dissolve_groups(order: Order, done: set[str]) -> None:
@@ -69,36 +93,20 @@ async def _dissolve_groups(order: Order, done: set[str]) -> None:
                 done.add(group_id)
 
 
-async def await_expelled(order: Order) -> None:
-    """Wait until connected members know that they are expelled: until then they would read on from their positions."""
-    await order.until(lambda: order.on_brokers(_check_aware))
+def _check_deletable(inside: Inside) -> Work[None]:
+    """Refuse before anything has changed. A separate controller with this setting refuses only the deletion."""
+    if not inside.broker.config.bool("delete.topic.enable") and (names := (yield from _topic_names(inside))):
+        raise ControlError(CONFLICT, f"reset would delete the topic {names[0]}, but delete.topic.enable is false")
 
 
-def _abort_transactions(inside: Inside) -> Work[None]:
-    """Transactional ids stay, so that a producer without an open transaction can go on."""
+def _topic_names(inside: Inside) -> Work[list[str]]:
     yield
-    if not inside.broker.has_transactions:
-        return
-    runtime, pending = inside.broker.transactions.runtime, []
-    if runtime.is_loading:
-        raise KafkaError(errors.COORDINATOR_LOAD_IN_PROGRESS)
-    for shard in runtime.shards:
-        for transactional_id in list(shard.transactions):
-            runtime.run(transactional_id, partial(_abort, transactional_id))
-            if shard.transactions[transactional_id].is_ending:
-                pending.append(transactional_id)
-    if pending:
-        raise NotYet(f"the transaction of {pending[0]} has not ended")
+    return [name for name in inside.broker.metadata.image.topics.by_name if name not in INTERNAL_TOPICS]
 
 
-def _abort(transactional_id: str, shard: TransactionShard) -> Decision[None, Any]:
-    return shard.abort(transactional_id)
-
-
-def _delete_topics(inside: Inside) -> Work[list[str]]:
-    if names := [name for name in inside.broker.metadata.image.topics.by_name if name not in INTERNAL_TOPICS]:
+def _delete_topics(inside: Inside, names: list[str]) -> Work[None]:
+    if names:
         yield from inside.run(topics.delete_topics(names, if_exists=True))
-    return names
 
 
 def _note_dissolved(inside: Inside, group_ids: list[str]) -> Work[None]:
@@ -130,9 +138,10 @@ def _dissolve(inside: Inside, group_id: str) -> Work[None]:
             raise
 
 
-def _check_aware(inside: Inside) -> Work[None]:
+def _check_aware(inside: Inside, held_ms: float) -> Work[None]:
+    """Raise NotYet until the members know that they are expelled: until then they read on from their positions."""
     yield
-    for group_id, member_id in inside.kept(Presence).unaware():
+    for group_id, member_id in inside.kept(Presence).unaware(held_ms):
         raise NotYet(f"member {member_id} of group {group_id} has not joined again since it was expelled")
 
 

@@ -4,8 +4,6 @@
   had. It is in the first response, as kafka-python and aiokafka can get stuck if they find it missing.
 - librdkafka joins again while its topic is gone, and then waits five minutes: its group is rebalanced.
 - librdkafka ignores leaders with a lower epoch than it knows, also of a new topic: the epochs go on.
-- A producer's first batch can fail for the former topic id while its second arrives, after which the first would be
-  refused for ever: the new partition knows the sequence number that comes next.
 """
 
 from __future__ import annotations
@@ -13,7 +11,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from klamm.client import groups
 from klamm.control.presence import Presence
@@ -28,30 +26,37 @@ if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
-    from klamm.server.replication.partition import Partition
-
-Sequences: TypeAlias = dict[int, Mapping[int, tuple[int, int]]]
-"""Of one topic: partition -> `ProducerState.former`."""
 
 
 async def prepare_return(order: Order, declared: Mapping[str, int]) -> None:
     """Call it before all topics are deleted. `declared`: the partitions of those that the reset creates again."""
     counts = {name: count for read in await order.on_brokers(read_topics) for name, count in read.items()}
     await order.on_brokers(keep_counts, counts | dict(declared))
-    sequences: dict[str, Sequences] = {}
-    for of_broker in await order.on_brokers(_sequences):
-        for name, of_topic in of_broker.items():
-            sequences.setdefault(name, {}).update(of_topic)
-    await order.on_brokers(_keep_sequences, sequences)
+    highest = await order.on_any(_leader_epochs)
+    await continue_epochs(order, highest)
+
+
+async def continue_epochs(order: Order, highest: Mapping[str, int]) -> None:
+    """Make the next topic with each of these names begin above the given leader epoch."""
     for node in order.running:
-        await order.on(node, _keep_epochs)
+        await order.on(node, _keep_epochs, highest)
+
+
+def leader_epochs(image: MetadataImage) -> dict[str, int]:
+    """Return the highest leader epoch of each topic that has had more than one."""
+    epochs = {
+        name: max(partition.leader_epoch for partition in topic.partitions.values())
+        for name, topic in image.topics.by_name.items()
+    }
+    return {name: epoch for name, epoch in epochs.items() if epoch and name not in INTERNAL_TOPICS}
 
 
 def read_topics(inside: Inside) -> Work[dict[str, int]]:
-    """Those that connected members of groups have subscribed to, with the numbers of their partitions."""
-    known, presence, counts = inside.broker.metadata.image.topics.by_name, inside.kept(Presence), dict[str, int]()
+    """Return the partition count of each topic to which a live group member has subscribed."""
+    known, counts = inside.broker.metadata.image.topics.by_name, dict[str, int]()
+    live_groups = {group_id for group_id, _ in inside.kept(Presence).expected()}
     for group in [group for shard in inside.broker.groups.runtime.shards for group in shard.groups.values()]:
-        if any(presence.is_connected((group.group_id, member_id)) for member_id in group.members):
+        if group.group_id in live_groups:
             counts |= {name: len(topic.partitions) for name, topic in known.items() if group.is_subscribed(name)}
             yield
     return counts
@@ -63,28 +68,14 @@ def keep_counts(inside: Inside, counts: dict[str, int]) -> Work[None]:
     yield
 
 
-def _sequences(inside: Inside) -> Work[dict[str, Sequences]]:
-    topics: dict[str, Sequences] = {}
-    for partition in list(inside.broker.replicas):
-        state = partition.log.producers
-        if (state.producers or state.former) and partition.topic not in INTERNAL_TOPICS:
-            own = {key: (each.producer_epoch, each.last_sequence) for key, each in state.producers.items()}
-            topics.setdefault(partition.topic, {})[partition.index] = {**state.former, **own}
-            yield
-    return topics
-
-
-def _keep_sequences(inside: Inside, sequences: Mapping[str, Sequences]) -> Work[None]:
-    inside.kept(_Returns).await_topics(sequences)
+def _leader_epochs(inside: Inside) -> Work[dict[str, int]]:
     yield
+    return leader_epochs(inside.broker.metadata.image)
 
 
-def _keep_epochs(inside: Inside) -> Work[None]:
-    known = inside.broker.metadata.image.topics.by_name
-    for name in known.keys() - INTERNAL_TOPICS:
-        if epoch := max(partition.leader_epoch for partition in known[name].partitions.values()):
-            inside.kept(_Epochs).highest[name] = epoch
-        yield
+def _keep_epochs(inside: Inside, highest: Mapping[str, int]) -> Work[None]:
+    inside.kept(_Epochs).highest.update(highest)
+    yield
 
 
 class _Epochs:
@@ -124,30 +115,11 @@ class _Returns:
 
     def __init__(self, broker: Broker) -> None:
         self._broker, self.read = broker, set[str]()
-        self._by_name: dict[str, Sequences] = {}
-        self._by_id: dict[bytes, Sequences] = {}
-        """Only the next topic with the name gets them."""
-        self._deleted: Mapping[bytes, object] = {}
         broker.metadata.add_publisher(self._publish)
-        broker.replicas.on_leadership(self._on_leadership)
-
-    def await_topics(self, sequences: Mapping[str, Sequences]) -> None:
-        self._by_name.update(sequences)
-        self._by_id, self._deleted = {}, self._broker.metadata.image.topics.by_id
-
-    def _sequences_of(self, name: str, topic_id: bytes) -> Sequences:
-        if name in self._by_name and topic_id not in self._deleted:
-            self._by_id[topic_id] = self._by_name.pop(name)
-        return self._by_id.get(topic_id, {})
-
-    def _on_leadership(self, partition: Partition, leads: bool) -> None:
-        if leads and (former := self._sequences_of(partition.topic, partition.topic_id).get(partition.index)):
-            partition.log.producers.former = former
 
     def _publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
         for topic_id in () if delta.topics is None else delta.topics.changed_topics.keys() & image.topics.by_id.keys():
             before, now = delta.image.topics.by_id.get(topic_id), image.topics.by_id[topic_id]
-            self._sequences_of(now.name, topic_id)
             if now.name in self.read and (before is None or len(before.partitions) < len(now.partitions)):
                 self._rebalance(now.name)
 

@@ -19,7 +19,6 @@ from klamm.http.message import Request
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import Work, waited
-from klamm.server.network.injected_fault import hold_clients
 from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)
@@ -62,13 +61,6 @@ async def _create(order: Order, topic: NewTopic) -> None:
             raise NotYet(f"topic {topic.name} waits for more brokers: {error.message}") from None
         else:
             raise ControlError(BAD_ARGUMENT, f"cannot create the topic {topic.name}: {error.message}") from None
-
-
-def admit_clients(inside: Inside) -> Work[None]:
-    """They were held since the start, so that none found a topic missing, or had it created."""
-    release = hold_clients(inside.broker)
-    release()
-    yield
 
 
 def _partition_count(inside: Inside, name: str) -> Work[int]:

@@ -8,15 +8,19 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import partial
+import math
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
-from klamm.control import remedies
+from klamm.control import remedies, sequences
 from klamm.control.ageing import Aged, remember_ages
+from klamm.control.deletion_report import report_deletion
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
+from klamm.control.hold import hold_requests, released_at_exit
+from klamm.control.open_transactions import GRACE_MS, abort_transactions, drain_transactions
 from klamm.control.order import Controlled, Node, Order
 from klamm.control.replicas import PartitionKey, await_replication
+from klamm.control.schema_ids import reserve_schema_ids
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.log.disk.log_ages import LogAges
@@ -24,10 +28,11 @@ from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.image.image import MetadataImage
 from klamm.runtime.network import kept_open
 from klamm.server.broker import Broker
-from klamm.server.network.injected_fault import hold_clients
+from klamm.server.topic_listing import INTERNAL_TOPICS
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    from klamm.coordinators.transactions.transaction import Transaction
     from klamm.server.node import Node as Server
 
 
@@ -36,7 +41,6 @@ class NodeInMemory(Node, Protocol):
 
     disk: MemoryDisk
     node: Server
-    before_clients: Callable[[Broker], None] | None
 
 
 class Snapshot(NamedTuple):
@@ -57,8 +61,6 @@ class Snapshots:
 
 async def snapshot(order: Order) -> dict[str, Any]:
     nodes = await _nodes_in_memory(order, "snapshot")
-    await order.settle()
-    await await_replication(order)
 
     async def take() -> Snapshot:
         """In one turn of the event loop, in which no node does anything."""
@@ -72,42 +74,90 @@ async def snapshot(order: Order) -> dict[str, Any]:
         return Snapshot(disks, _latest_image(nodes), order.cluster.kept(Aged).ages)
 
     taken = order.cluster.kept(Snapshots).taken
-    taken.append(await order.until(take))
+    async with released_at_exit(order):
+        await _quiesce(order, nodes)
+        await order.settle()
+        await await_replication(order)
+        taken.append(await order.until(take))
     return {"id": len(taken)}
 
 
-async def restore(order: Order, *, id: int) -> dict[str, Any]:
+async def restore(order: Order, *, id: int, details: bool = False) -> dict[str, Any]:
     nodes, kept = await _nodes_in_memory(order, "restore"), order.cluster.kept(Snapshots)
     if not 1 <= id <= len(kept.taken):
         ids = f"the ids are 1 to {len(kept.taken)}" if kept.taken else "none has been taken"
         raise ControlError(NOT_FOUND, f"there is no snapshot {id}: {ids}")
-    wanted, members = kept.taken[id - 1], await remedies.FormerMembers.of(order)
+    wanted = kept.taken[id - 1]
+    async with contextlib.AsyncExitStack() as fetches:
+        with contextlib.ExitStack() as connections:
+            async with released_at_exit(order):
+                await _start_stopped(order, nodes)
+                await _quiesce(order, nodes)
+                members = await remedies.FormerMembers.of(order)
+                await reserve_schema_ids(order)
+                known = await _end_all(order, nodes, connections)
+                remedies.raise_epochs(kept.epochs, known.image, wanted.image)
+                remember_ages(order, wanted.ages)
+                for node in nodes:
+                    node.disk = wanted.disks[node.serving.node_id].copy()
+                order.waits_for("the nodes are starting")
+                await _start_all(order.cluster, nodes)
+                await remedies.continue_metadata(order, known, wanted.image, kept.epochs)
+                await remedies.continue_producers(order, known)
+                await fetches.enter_async_context(members.expelled(order))
+        result = {"rejoined_members": await members.await_aware(order)}
+    newer = [topic.name for key, topic in known.image.topics.by_id.items() if key not in wanted.image.topics.by_id]
+    deletion = report_deletion(
+        order, "restore", f"all changes since snapshot {id}", topics=set(newer) - INTERNAL_TOPICS
+    )
+    return result | deletion if details else result
 
-    async def end_all(connections: contextlib.ExitStack) -> remedies.Known:
-        """No client gets anything between the check and the end of the nodes."""
+
+async def _start_stopped(order: Order, nodes: Sequence[Node]) -> None:
+    """Start the stopped nodes on their own data, because only they know some sequences, epochs, members and schema ids.
+
+    Their clients are held, so the transactions that the outage has left open are aborted.
+    """
+    if stopped := [node for node in nodes if not node.is_ready]:
+        await drain_transactions(order, GRACE_MS, GRACE_MS)
+        await hold_requests(order, None)
+        order.waits_for("the stopped nodes are starting")
+        await _start_all(order.cluster, stopped)
+        await order.settle()
+        await order.require_all_brokers(includes_stopped=True)
+        await abort_transactions(order)
+
+
+async def _quiesce(order: Order, nodes: Sequence[NodeInMemory]) -> None:
+    """Hold all client requests at a moment without an open transaction. Raises ControlError if one does not end.
+
+    Open transactions get half of the timeout, so that the control has the other half.
+    """
+
+    async def check() -> None:
+        _check_transactions(nodes)
+
+    await drain_transactions(order, 500 * order.timeout_s, math.inf)
+    await hold_requests(order, None)
+    await order.until(check)
+
+
+async def _end_all(order: Order, nodes: Sequence[NodeInMemory], connections: contextlib.ExitStack) -> remedies.Known:
+    """Kill all nodes, and return what they knew. Clients notice that only when `connections` is closed."""
+    watchers: list[sequences.BrokerSequences] = await order.cluster.on_running(sequences.watcher)
+
+    async def attempt() -> dict[str, Transaction]:
         _check_transactions(nodes)
         transactions = remedies.transactions_of(_brokers(nodes))
         for broker in _brokers(nodes):
-            hold_clients(broker, "restore")
             # Clients connect again when the nodes are back: kafka-python raises from poll if it is refused.
             transports = (each.transport for _, each in broker.listeners.connections())
             connections.enter_context(kept_open(filter(None, transports)))
         await asyncio.gather(*(order.cluster.end_node(node, is_clean=False) for node in nodes))
-        return remedies.Known(_latest_image(nodes), transactions)
+        return transactions
 
-    async with contextlib.AsyncExitStack() as fetches:
-        with contextlib.ExitStack() as connections, _clients_held(nodes):
-            known = await order.until(partial(end_all, connections))
-            remedies.raise_epochs(kept.epochs, known.image, wanted.image)
-            remember_ages(order, wanted.ages)
-            for node in nodes:
-                node.disk = wanted.disks[node.serving.node_id].copy()
-            order.waits_for("the nodes are starting")
-            await _start_all(order.cluster, nodes)
-            await remedies.continue_metadata(order, known, wanted.image, kept.epochs)
-            await remedies.continue_producers(order, known)
-            await fetches.enter_async_context(members.expelled(order))
-        return {"rejoined_members": await members.await_aware(order)}
+    transactions = await order.until(attempt)
+    return remedies.Known(_latest_image(nodes), transactions, sequences.merged(each.read() for each in watchers))
 
 
 async def _nodes_in_memory(order: Order, control: str) -> list[NodeInMemory]:
@@ -119,7 +169,7 @@ async def _nodes_in_memory(order: Order, control: str) -> list[NodeInMemory]:
             message = f"{control} needs all nodes in the memory of one process, but node {node_id} {reason}"
             raise ControlError(CONFLICT, message)
     if order.cluster.running_brokers:
-        await order.require_all_brokers()
+        await order.require_all_brokers(includes_stopped=True)
     return [cast(NodeInMemory, node) for node in order.cluster.nodes.values()]
 
 
@@ -143,20 +193,6 @@ def _check_transactions(nodes: Sequence[NodeInMemory]) -> None:
             raise ControlError(CONFLICT, f"the transaction of {name} is open: end it, or let it time out with advance")
 
 
-@contextlib.contextmanager
-def _clients_held(nodes: Sequence[NodeInMemory]) -> Iterator[None]:
-    """In the brokers that start meanwhile."""
-    with contextlib.ExitStack() as held:
-
-        def hold(broker: Broker) -> None:
-            held.callback(hold_clients(broker, "restore"))
-
-        for node in nodes:
-            node.before_clients = hold
-            held.callback(partial(setattr, node, "before_clients", None))
-        yield
-
-
 async def _start_all(cluster: Controlled, nodes: Sequence[Node]) -> None:
     """Together, as each needs the quorum. Raises ControlError."""
     try:
@@ -164,4 +200,4 @@ async def _start_all(cluster: Controlled, nodes: Sequence[Node]) -> None:
             for node in nodes:
                 starts.create_task(cluster.start_node(node))
     except ExceptionGroup as failures:
-        raise ControlError(CONFLICT, f"a node did not start from the snapshot: {failures.exceptions[0]}") from None
+        raise ControlError(CONFLICT, f"a node did not start for the restore: {failures.exceptions[0]}") from None

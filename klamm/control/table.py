@@ -35,7 +35,11 @@ class Row(NamedTuple):
 
 
 CONTROLS: Final[Mapping[str, Row]] = {
-    "reset": Row("reset", "return to the state after the start", is_exclusive=True),
+    "reset": Row(
+        "reset",
+        "delete all topics, groups and schemas, also those that a data directory had at startup",
+        is_exclusive=True,
+    ),
     "create_topic": Row("topics", "create a topic, and wait until it accepts records", "topic"),
     "wait": Row("waits", "wait for a stable group, a lag, a number of records, or the hits of a fault"),
     "records": Row("records", "list the committed records of a topic, also decoded by their schemas", "topic"),
@@ -50,7 +54,7 @@ CONTROLS: Final[Mapping[str, Row]] = {
     "node": Row("nodes", "kill, stop, start or restart a node", "do"),
     "advance": Row("ageing", "make all state older", "by", is_exclusive=True),
     "snapshot": Row("snapshots", "remember the state of the cluster", is_exclusive=True),
-    "restore": Row("snapshots", "return to a snapshot", "id", is_exclusive=True),
+    "restore": Row("snapshots", "return to a snapshot, and delete all that was written since", "id", is_exclusive=True),
 }
 
 

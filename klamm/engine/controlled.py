@@ -82,7 +82,7 @@ class _KafkaOrder(Order):
                 await self.until(partial(self.on_any, _mark, rate))
                 await self.until(partial(self.on_brokers, _check_mark, rate))
 
-    async def require_all_brokers(self) -> None:
+    async def require_all_brokers(self, *, includes_stopped: bool = False) -> None:
         """No other broker knows the secret of the nodes."""
 
 

@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.control.errors import ControlError
-from klamm.control.order import Controlled
+from klamm.control.order import Controlled, admit_clients
 from klamm.launch.spec import SHARED
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.entropy import SystemEntropy
@@ -42,8 +42,9 @@ async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_co
         await adopt(cluster, plan.spec.faults)
     if plan.seed is not None:
         await _plant(cluster, plan.seed)
-        for node in nodes:
-            node.plan = node.plan._replace(holds_clients=False)
+    cluster.holds_restarted = has_controls
+    for node in nodes:
+        node.plan = node.plan._replace(holds_clients=has_controls and "broker" in node.serving.roles)
     return cluster
 
 
@@ -54,7 +55,7 @@ def _await_rules(nodes: Sequence[NodeRunner]) -> None:
 
 
 async def _plant(cluster: Controlled, seed: Seed) -> None:
-    from klamm.control.seeding import admit_clients, plant
+    from klamm.control.seeding import plant
 
     cluster.seed, order = seed, cluster.order(_SEEDING_S)
     if not any("broker" in node.serving.roles for node in order.running):

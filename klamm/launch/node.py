@@ -63,8 +63,6 @@ class NodeInProcess:
         self._ending: asyncio.Future[None] | None = None
         self._services: Mapping[str, HttpService] = {}
         self._inside: Inside | None = None
-        self.before_clients: Callable[[Broker], None] | None = None
-        """Called in each start of a broker, before it serves a request."""
 
     async def start(self) -> None:
         """Raises ConfigError, LogDirError, StorageError, InvalidMetaProperties, KafkaError, ProtocolError, OSError."""
@@ -117,8 +115,6 @@ class NodeInProcess:
                 from klamm.server.network.injected_fault import AWAITING_RULES, hold_clients
 
                 hold_clients(broker, AWAITING_RULES)
-            if self.before_clients is not None:
-                self.before_clients(broker)
             return [] if services is None else services.new(broker, network)
 
         node = self.node = Node(

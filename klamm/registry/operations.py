@@ -16,7 +16,7 @@ from klamm.registry.request_body import read_config, read_draft
 from klamm.registry.schema_parser import SchemaParser
 from klamm.registry.state import RegistryState
 from klamm.registry.stored_schema import KINDS, Json, StoredSchema
-from klamm.registry.subjects import DEFAULT_CONTEXT
+from klamm.registry.subjects import DEFAULT_CONTEXT, split_subject
 from klamm.schemas.json_text import compact_json
 from klamm.schemas.parsed import InvalidSchemaError, is_descriptor
 
@@ -152,20 +152,23 @@ class Operations:
         return Decision(RawText(compact_json(rows)))  # can have many megabytes: not on the event loop
 
     def schema(self, call: Call) -> Result:
-        schema = queries.schema_with_id(self._state, call.id, call.wanted_subject)
-        if schema is None:
-            raise schema_not_found(call.id)
-        response = self._formatted(schema, call)
+        response = self._formatted(self._with_id(call), call)
         del response["id"]
         if call.flag("fetchMaxId"):
             response["maxId"] = self._state.highest_id(call.context)
         return Decision(response)
 
     def schema_text(self, call: Call) -> Result:
-        schema = queries.schema_with_id(self._state, call.id, call.wanted_subject)
+        return Decision(RawText(self._text(self._with_id(call), call)))
+
+    def _with_id(self, call: Call) -> StoredSchema:
+        """Return the schema with the requested id. A reserved id still resolves, as serializers keep using it."""
+        state = self._state
+        schema = queries.schema_with_id(state, call.id, call.wanted_subject)
+        schema = schema or state.reserved.schema(state, split_subject(call.wanted_subject)[0], call.id)
         if schema is None:
             raise schema_not_found(call.id)
-        return Decision(RawText(self._text(schema, call)))
+        return schema
 
     def schema_subjects(self, call: Call) -> Result:
         return Decision(call.page([schema.subject for schema in self._with_schema(call)]))

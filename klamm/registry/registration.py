@@ -100,7 +100,10 @@ class Registration:
         state, context = self._state, context_of(subject)
         if draft.id < 0:
             known = state.id_of(context, schema.content)
-            return state.highest_id(context) + 1 if known is None else known
+            if known is not None:
+                return known
+            reserved = state.reserved.id_of(state, subject, schema.content)
+            return state.highest_id(context) + 1 if reserved is None or state.with_id(context, reserved) else reserved
         if any(stored.content.guid != schema.content.guid for stored in state.with_id(context, draft.id)):
             scope = join_subject(context, "")
             raise not_permitted(f"Overwrite new schema with id {draft.id} in context {scope} is not permitted.")

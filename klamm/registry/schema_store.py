@@ -14,6 +14,7 @@ from klamm.log.machine import Driver
 from klamm.registry.errors import SCHEMA_TOO_LARGE, RegistryError
 from klamm.registry.operations import Operations, Result
 from klamm.registry.records import RegistryRecord
+from klamm.registry.reserved_ids import ReservedIds
 from klamm.registry.schemas_log import SchemasLog
 from klamm.registry.state import RegistryState
 from klamm.runtime.reply import Reply
@@ -59,10 +60,10 @@ class _Waiting(NamedTuple):
 class _Led:
     """The state from the log of a partition, while this node leads it."""
 
-    def __init__(self, partition: CoordinatorPartition, cluster_id: str) -> None:
+    def __init__(self, partition: CoordinatorPartition, cluster_id: str, reserved: ReservedIds) -> None:
         self.partition = partition
         self.log = SchemasLog(partition)
-        self.state = RegistryState()
+        self.state = RegistryState(reserved)
         self.operations = Operations(self.state, cluster_id)
         self.driver: Driver[RegistryRecord] | None = None
         """None until the log is loaded."""
@@ -82,6 +83,7 @@ class SchemaStore:
         self._waiting: deque[_Waiting] = deque()
         self._is_deciding = False
         self._retry: Timer | None = None
+        self.reserved_ids = ReservedIds()
 
     @property
     def is_active(self) -> bool:
@@ -94,8 +96,12 @@ class SchemaStore:
             return None
         return self._led.state.counts()
 
+    def used_ids(self) -> ReservedIds | None:
+        """Return the ids of all schemas; None unless this node leads the topic and has loaded it."""
+        return None if self._led is None or self._led.is_loading else self._led.state.used_ids()
+
     def on_leadership(self, partition: CoordinatorPartition) -> None:
-        self._led = _Led(partition, self._cluster_id)
+        self._led = _Led(partition, self._cluster_id, self.reserved_ids)
         self._lane.do(self._load(self._led))
 
     def on_resigned(self) -> None:
@@ -204,7 +210,7 @@ class SchemaStore:
                 log.error("cannot load _schemas, the Schema Registry is not available; retrying: %s", error)
                 if led.driver is not None:
                     self.on_resigned()
-                    led = self._led = _Led(led.partition, self._cluster_id)
+                    led = self._led = _Led(led.partition, self._cluster_id, self.reserved_ids)
                 self._retry = self._clock.call_later(_RETRY_MS, partial(self._reload, led))
                 return
             yield

@@ -17,10 +17,11 @@ from klamm.metadata.controller.config_changes import SET
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.registry.api import RegistryApi, error_response
 from klamm.registry.errors import STORE_FAILED
-from klamm.registry.forwarding import HERE, Forwarding
+from klamm.registry.forwarding import FORWARDED, HERE, Forwarding
 from klamm.registry.operations import OPERATIONS
 from klamm.registry.records import TOPIC
 from klamm.registry.schema_store import SchemaStore
+from klamm.runtime.reply import Reply
 from klamm.server.config.addresses import Address
 from klamm.server.http_services import HttpService
 from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
@@ -34,9 +35,9 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.registry.remote_store import RemoteStore
+    from klamm.registry.reserved_ids import ReservedIds
     from klamm.runtime.clock import Timer
     from klamm.runtime.network import Network
-    from klamm.runtime.reply import Reply
     from klamm.server.broker import Broker
     from klamm.server.replication.partition import Partition
 
@@ -83,6 +84,9 @@ class RegistryService(HttpService):
         self._port = 0
         self._partitions, self._failures = 1, 0
         self._store = SchemaStore(broker.runtime, broker.cluster_id)
+        self.reserved_ids = self._store.reserved_ids
+        self.pending_count = 0
+        """The number of requests without a response."""
         self._remote: RemoteStore | None = None
         client = HttpClient(network, broker.clock, _FORWARD_MS, own_headers)
         forwarding = Forwarding(broker.node_id, self._primary, self._leader_epoch, client, broker.clock)
@@ -110,7 +114,22 @@ class RegistryService(HttpService):
             request = request._replace(
                 headers={name: text for name, text in request.headers.items() if name != "origin"}
             )
-        return self._handler(request)
+        response = self._handler(request)
+        if isinstance(response, Reply):
+            self.pending_count += 1
+            response.then(self._responded)
+        return response
+
+    def _responded(self, _: object) -> None:
+        self.pending_count -= 1
+
+    def can_be_held(self, request: Request) -> bool:
+        """A forwarded request has already passed the node that received it."""
+        return FORWARDED not in request.headers
+
+    def used_ids(self) -> ReservedIds | None:
+        """Return the ids of all schemas; None unless this node is the primary and has loaded them."""
+        return self._store.used_ids()
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
         if self._retry is None and (delta.topics is not None or delta.configs):

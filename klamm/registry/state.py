@@ -10,6 +10,7 @@ from typing import TypeVar
 
 from klamm.metadata.controller.hash_order import in_hash_order
 from klamm.registry.records import RegistryRecord, checked_metadata, scope_of, stored_schema
+from klamm.registry.reserved_ids import ReservedIds
 from klamm.registry.stored_schema import KINDS, Json, Reference, SchemaContent, StoredSchema, subject_of
 from klamm.registry.subjects import DEFAULT_CONTEXT, context_of, normal_subject
 
@@ -37,7 +38,8 @@ class _Ids:
 class RegistryState:
     """Changes only in `apply`."""
 
-    def __init__(self) -> None:
+    def __init__(self, reserved: ReservedIds | None = None) -> None:
+        self.reserved = reserved or ReservedIds()
         self.subjects: dict[str, dict[int, StoredSchema]] = {}
         """Subject -> version -> schema, soft-deleted ones included."""
         self.configs: dict[str, Json] = {}
@@ -83,7 +85,14 @@ class RegistryState:
     def highest_id(self, context: str) -> int:
         """The highest id that a context has had. Ids are not used again."""
         ids = self._ids.get(context)
-        return 0 if ids is None else ids.highest
+        return max(0 if ids is None else ids.highest, self.reserved.highest.get(context, 0))
+
+    def used_ids(self) -> ReservedIds:
+        """Return reservations for all ids of this state."""
+        used = ReservedIds()
+        used.add(self, (schema for versions in self.subjects.values() for schema in versions.values()))
+        used.highest = {context: ids.highest for context, ids in self._ids.items()}
+        return used
 
     def with_id(self, context: str, schema_id: int) -> list[StoredSchema]:
         """One version per subject, soft-deleted ones included, in the order in which Confluent's registry has them."""

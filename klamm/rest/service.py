@@ -44,6 +44,9 @@ class RestService(HttpService):
             return super().needs(request)
         return ((operation, Resource(ResourceType.TOPIC, unquote(found["topic"]))),)
 
+    def can_be_held(self, request: Request) -> bool:
+        return True
+
     def respond(self, request: Request) -> Response | Reply[Response]:
         return self._api(request)
 

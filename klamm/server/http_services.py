@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, ClassVar
 from klamm.http.message import Handler, Request, Response, Step, pipeline, text_response, with_headers
 from klamm.http.server import HttpServer
 from klamm.runtime.reply import Reply, mapped
+from klamm.runtime.steps import Work, waited
 from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.security.node_secret import is_for_nodes
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
     from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
     from klamm.server.config.listeners import Endpoint
+    from klamm.server.network.injected_fault import BrokerFaults
     from klamm.server.security.http_access import HttpAccess
 
 log = logging.getLogger(__name__)
@@ -72,6 +74,10 @@ class HttpService(Service):
         """The rights that a request needs if the node has access rules. By default, those of an administrator."""
         return ((Operation.ALTER, CLUSTER),)
 
+    def can_be_held(self, request: Request) -> bool:
+        """Return whether the request waits while the broker holds its clients, for example during a `reset`."""
+        return False
+
     def respond(self, request: Request) -> Response | Reply[Response]:
         """Called for every request on a port of its own, and for those to `paths` on a common port."""
         raise NotImplementedError
@@ -94,7 +100,7 @@ class HttpPort(Service):
     ) -> None:
         """`access`: None if everyone may use the services."""
         self._address, self._services, self._access = address, services, access
-        handlers = [_measured(service, broker.clock, access) for service in services]
+        handlers = [_held(broker, service, _measured(service, broker.clock, access)) for service in services]
         handler = handlers[0] if len(services) == 1 else by_path(services, handlers)
         steps: list[Step] = [sites]
         if access is not None:
@@ -123,6 +129,22 @@ class HttpPort(Service):
 
     async def stop(self) -> None:
         await self._server.close()
+
+
+def _held(broker: Broker, service: HttpService, handler: Handler) -> Handler:
+    """Wrap `handler`, so that a request waits while the broker holds its clients."""
+
+    def later(request: Request, faults: BrokerFaults) -> Work[Response]:
+        yield from faults.admitted(None)
+        return (yield from waited(handler(request)))
+
+    def respond(request: Request) -> Response | Reply[Response]:
+        faults = None if broker.policies is None else broker.policies.faults
+        if faults is not None and faults.is_held(None) and service.can_be_held(request):
+            return broker.runtime.steps.begin(later(request, faults))
+        return handler(request)
+
+    return respond
 
 
 def _measured(service: HttpService, clock: Clock, access: HttpAccess | None) -> Handler:

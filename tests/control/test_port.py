@@ -127,7 +127,7 @@ def test_the_nodes_of_klamm_start_come_back_on_their_ports(tmp_path, options):
             assert post(url, f"/control/node?id=1&do={do}") == (200, {"id": 1, "is_running": "start" in do})
         produce(started, "t", b"b", partition=1)
         assert [record["value"] for record in post(url, "/control/records?topic=t")[1]] == ["a", "b"]
-        assert post(url, "/control/reset") == (200, {})
+        assert post(url, "/control/reset")[0] == 200
         assert post(url, "/control/records?topic=t&partition=1") == (200, [])
         if "registry" in ready:
             assert post(ready["registry"], "/subjects", None, method="GET") == (200, [])

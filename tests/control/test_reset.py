@@ -242,7 +242,7 @@ def test_quotas_features_and_schemas_are_those_of_the_start():
             cluster.reset()
             assert not client.run(quotas.list_quotas({}))
         assert levels() == at_the_start
-        assert register('"int"') == 1
+        assert register('"int"') == 2
 
 
 @pytest.mark.parametrize("partitions", [1, 5])

@@ -110,17 +110,19 @@ def test_the_members_of_the_snapshot_are_gone(cluster, world):
     assert world.members() == 0
 
 
-def test_producers_keep_their_ids_and_epochs_and_may_send_any_sequence(cluster, world):
+def test_producers_keep_their_ids_and_epochs_and_continue_their_sequences(cluster, world):
     world.create_topic()
     idempotent = {"producer_id": 1 << 40, "producer_epoch": 0}
     world.produce("a", **idempotent, base_sequence=0)
     snapshot, ids = cluster.snapshot(), []
-    for _ in range(2):
+    for sequence in (1, 3):
+        assert world.produce("lost", **idempotent, base_sequence=sequence) == "NONE"
         world.init_producer()
         producer = world.init_producer()
         restore(cluster, world, snapshot)
-        cluster.nodes[1].restart(), world.reconnect()
-        assert world.produce("b", **idempotent, base_sequence=7) == "NONE"
+        cluster.nodes[1].kill(), cluster.nodes[1].start(), world.reconnect()
+        assert world.produce("early", **idempotent, base_sequence=sequence + 5) == "OUT_OF_ORDER_SEQUENCE_NUMBER"
+        assert world.produce("b", **idempotent, base_sequence=sequence + 1) == "NONE"
         world.begin_transaction(producer, "c")
         assert world.commit_transaction(producer) == "NONE"
         with world_of(cluster) as other:
@@ -166,7 +168,7 @@ def test_schemas_return():
 
 def refused(control, *arguments):
     with pytest.raises(ControlError) as raised:
-        control(*arguments)
+        control(*arguments, timeout=1)
     return raised.value.status, raised.value.message
 
 

@@ -20,7 +20,7 @@ class SimNode:
 
     def __init__(self, machine: Machine, on_serving: Callable[[SimNode], None]) -> None:
         roles = [BROKER] * machine.is_broker + [CONTROLLER] * machine.is_controller
-        self.serving = SimpleNamespace(node_id=machine.node_id, roles=roles)
+        self.serving = SimpleNamespace(node_id=machine.node_id, roles=roles, cluster_id="simulated")
         self._machine, self._on_serving = machine, on_serving
         self._inside: Inside | None = None
         self._pending: dict[asyncio.Future[Any], None] = {}

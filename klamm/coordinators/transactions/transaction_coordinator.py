@@ -76,8 +76,15 @@ class TransactionCoordinator:
         self._settings, self._image = settings, ports.image
         self._clock, self._kafka_clock = runtime.clock, runtime.kafka_clock
         self._markers = TransactionMarkers(self._clock, self._leader_of, ports.open_channel, self._complete)
+        self.is_paused = False
+        """Whether new transactions must wait. A control sets this until the open ones have ended."""
         shard_ports = ShardPorts(
-            settings, self._kafka_clock, ports.new_producer_id, self._transaction_version, self._markers
+            settings,
+            self._kafka_clock,
+            ports.new_producer_id,
+            self._transaction_version,
+            self._markers,
+            lambda: self.is_paused,
         )
         self.runtime: CoordinatorRuntime[TransactionShard] = CoordinatorRuntime(
             ShardSettings(

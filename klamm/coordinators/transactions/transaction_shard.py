@@ -48,6 +48,8 @@ class ShardPorts(NamedTuple):
     transaction_version: Callable[[], int]
     """The level of the cluster."""
     markers: TransactionMarkers
+    is_paused: Callable[[], bool] = lambda: False
+    """Whether new transactions must wait."""
 
 
 class TransactionShard:
@@ -175,7 +177,10 @@ class TransactionShard:
     ) -> Decision[int, Entry]:
         """Add partitions to a transaction, and begin it with the first."""
         now_ms = self._ports.clock.time_ms()
-        new = transitions.add_partitions(self._get(transactional_id), producer, partitions, client_version, now_ms)
+        old = self._get(transactional_id)
+        new = transitions.add_partitions(old, producer, partitions, client_version, now_ms)
+        if old.state is not State.ONGOING and self._ports.is_paused():
+            raise KafkaError(errors.CONCURRENT_TRANSACTIONS)
         return Decision(errors.NONE, () if new is None else [self._record(transactional_id, new)])
 
     def missing_partitions(

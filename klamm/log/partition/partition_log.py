@@ -21,7 +21,6 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import HEADER
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import is_busy
-from klamm.log.log_config import INT64_MAX
 from klamm.log.partition import partition_metadata, validation
 from klamm.log.partition.flushing import Flushing, sync_file
 from klamm.log.partition.jobs import LogJobs
@@ -711,11 +710,6 @@ class PartitionLog:
         """Forget the producers without a record for `producer.id.expiration.ms`."""
         added_ms = self._added_to_producer if self.log_dir.ages.marks else None
         self.producers.remove_expired(now_ms - self.log_dir.producer_id_expiration_ms, added_ms)
-
-    def forget_producers(self) -> None:
-        """Forget all producers without an open transaction, also for a start after a clean stop."""
-        self.producers.remove_expired(INT64_MAX)
-        self.take_snapshot(self.next_offset)
 
     def _added_to_producer(self, entry: ProducerStateEntry) -> int:
         if entry.rows and entry.batches[-1].timestamp == entry.last_timestamp:

@@ -20,8 +20,6 @@ from klamm.log.segment.txn_index import AbortedTxn
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from klamm.log.disk.disk import Buffer
 
 STEPS_KEPT: Final = 512
@@ -30,7 +28,7 @@ _STEPS_LOOKED_AT: Final = 64
 EPOCH_RISES_SINCE: Final = 2
 """The transaction version in which each transaction of a producer has an epoch of its own (KIP-890)."""
 _EPOCH_MAX: Final = 32767
-_NONE: Final[Mapping[int, tuple[int, int]]] = {}
+_UNKNOWN: Final = (NO_PRODUCER_EPOCH, NO_SEQUENCE)
 
 _ENDS: Final = (records.CONTROL_ABORT, records.CONTROL_COMMIT)
 _MARKER: Final = struct.Struct(">h38x7sh3sib").unpack_from
@@ -98,13 +96,16 @@ class ProducerState:
         "map_end_offset",
         "must_verify",
         "producers",
+        "restored_offset",
         "verifications",
     )
 
     def __init__(self) -> None:
         self.producers: dict[int, ProducerStateEntry] = {}
-        self.former: Mapping[int, tuple[int, int]] = _NONE
-        """Producer id -> its epoch and last sequence number in a deleted partition of this name, in tests."""
+        self.former: dict[int, tuple[int, int]] = {}
+        """Producer id -> its epoch and last sequence number before a test's `reset` or `restore` deleted batches."""
+        self.restored_offset = 0
+        """The log end offset after a test's `restore`. Producers may have sent more than the batches below it."""
         self.map_end_offset = 0
         """The next offset after the last batch in this state."""
         self._ongoing: dict[int, int] = {}  # first offset -> producer id, oldest first
@@ -123,7 +124,8 @@ class ProducerState:
     ) -> BatchMetadata | None:
         """Check a client's batch; returns the original batch if it is a duplicate, else None.
 
-        Raises KafkaError: INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_TXN_STATE.
+        Raises KafkaError: INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER, DUPLICATE_SEQUENCE_NUMBER,
+        INVALID_TXN_STATE.
         """
         entry = self.producers.get(producer_id)
         if is_transactional and self.must_verify:
@@ -132,8 +134,10 @@ class ProducerState:
             self._check_verified(producer_id, producer_epoch, first_sequence)
         if entry is None:
             # Unknown producers may start with any sequence number, as retention may have removed their state.
-            epoch, last = self.former.get(producer_id, (NO_PRODUCER_EPOCH, NO_SEQUENCE))
-            if epoch == producer_epoch and first_sequence > last + 1:
+            if (
+                producer_id in self.former
+                and first_sequence > (last := self._last_before(producer_id, producer_epoch)) + 1
+            ):
                 raise _out_of_order(producer_id, first_sequence, last)
             return None
         rows = entry.rows
@@ -144,18 +148,48 @@ class ProducerState:
                     found = entry.duplicate(producer_epoch, first_sequence, last_sequence)
                     if found is not None:
                         return found
-                    raise _out_of_order(producer_id, first_sequence, last)
-            elif first_sequence != 0:
+                    if not self._follows_deleted(entry, producer_epoch, first_sequence, last_sequence):
+                        raise _out_of_order(producer_id, first_sequence, last)
+            elif first_sequence != 0 and not self._follows_deleted(
+                entry, producer_epoch, first_sequence, last_sequence
+            ):
                 raise _out_of_order(producer_id, first_sequence, NO_SEQUENCE)
         elif producer_epoch < entry.producer_epoch:
             raise _fenced(entry, producer_epoch)
-        elif first_sequence != 0 and entry.producer_epoch != NO_PRODUCER_EPOCH:
+        elif (
+            first_sequence != 0
+            and entry.producer_epoch != NO_PRODUCER_EPOCH
+            and not self._follows_deleted(entry, producer_epoch, first_sequence, last_sequence)
+        ):
             raise KafkaError(
                 errors.OUT_OF_ORDER_SEQUENCE_NUMBER,
                 f"producer {producer_id} begins epoch {producer_epoch} with sequence number {first_sequence}",
             )
         self._check_txn(entry, is_transactional)
         return None
+
+    def _last_before(self, producer_id: int, producer_epoch: int) -> int:
+        """Return the last sequence number that a producer had used with this epoch before a `reset` or `restore`."""
+        epoch, last = self.former.get(producer_id, _UNKNOWN)
+        return last if epoch == producer_epoch else NO_SEQUENCE
+
+    def _follows_deleted(
+        self, entry: ProducerStateEntry, producer_epoch: int, first_sequence: int, last_sequence: int
+    ) -> bool:
+        """Return whether a batch is in order, although it does not follow `entry`: a control deleted those in between.
+
+        Raises DUPLICATE_SEQUENCE_NUMBER for the retry of a deleted batch that arrives after later batches. That batch
+        was stored once, before the control, and clients take this error as a success.
+        """
+        is_from_snapshot = bool(entry.rows) and entry.last_offset < self.restored_offset
+        if entry.producer_id not in self.former:
+            return is_from_snapshot
+        last = self._last_before(entry.producer_id, producer_epoch)
+        if is_from_snapshot or producer_epoch != entry.producer_epoch or first_sequence > entry.last_sequence:
+            return first_sequence <= last + 1
+        if last_sequence <= last:
+            raise KafkaError(errors.DUPLICATE_SEQUENCE_NUMBER)
+        return False
 
     def has_open_transaction(self, producer_id: int, producer_epoch: int) -> bool:
         """Whether the producer has an open transaction with that epoch in this log."""
@@ -252,6 +286,8 @@ class ProducerState:
         rows: tuple[BatchRow, ...]
         if entry is None:
             coordinator_epoch, txn_first_offset, rows = -1, NO_TXN, (row,)
+            if last_sequence == last_offset - first_offset:  # some clients count from 0 again for a recreated topic
+                self.former.pop(producer_id, None)
         else:
             _, epoch, coordinator_epoch, _, txn_first_offset, rows = entry
             rows = (*rows[1 - BATCHES_KEPT :], row) if epoch == producer_epoch else (row,)
@@ -337,12 +373,15 @@ class ProducerState:
         self, forget_before_ms: int, added_ms: Callable[[ProducerStateEntry], int] | None = None
     ) -> None:
         """Forget expired producers, see `ProducerStateEntry.is_alive`. `added_ms`: by how much each one is older."""
+        known = self.producers
         self.producers = {
             entry[0]: entry for entry in self.producers.values() if entry[3] > forget_before_ms or entry[4] != NO_TXN
         }
         if added_ms is not None:
             entries = self.producers.values()
             self.producers = {each[0]: each for each in entries if each.is_alive(forget_before_ms + added_ms(each))}
+        for producer_id in (self.former.keys() & known.keys()) - self.producers.keys():
+            del self.former[producer_id]
         self.verifications = {
             producer_id: found for producer_id, found in self.verifications.items() if found.begun_ms > forget_before_ms
         }

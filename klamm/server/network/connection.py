@@ -223,6 +223,11 @@ class Connection(Stream):
         self._is_ended = True
         super().abort()
 
+    @property
+    def was_closed_by_node(self) -> bool:
+        """Whether this node has closed the connection although the client had not, so that the client may reconnect."""
+        return self._is_ended and not self.has_eof
+
     def connection_lost(self, exc: Exception | None) -> None:
         rest = self._unserved() if self.is_encrypted and exc is None and not self._is_ended else deque()
         self.transport = self.shortcut = None

@@ -88,8 +88,9 @@ class BrokerFaults:
         """Closed by a rule in place of a request. The server must not get the later ones either."""
         self._rules = RuleSet((), broker.entropy, ImageNames(broker), Sessions(self._session))
         self._states: dict[Rule, _State] = {}
-        self._admitted: Reply[None] | None = None
-        self._holds: set[str] = set()
+        self._holds: dict[str, Collection[int] | None] = {}
+        """Reason -> the keys of the APIs whose requests are held; None for all."""
+        self._holds_changed = Reply[None]()
         self._has_had_rules = False
 
     @property
@@ -105,22 +106,35 @@ class BrokerFaults:
         for held in [held for state in before.values() for held in state.held]:
             self.broker.runtime.steps.queue(partial(held.resolve, None))
 
-    def hold_clients(self, reason: str) -> Callable[[], None]:
-        self._admitted = self._admitted or Reply()
-        self._holds.add(reason)
-        self._publish()
+    def hold_clients(self, reason: str, api_keys: Collection[int] | None = None) -> Callable[[], None]:
+        """Hold the requests of these APIs, or all requests. This replaces an earlier hold with the same reason."""
+        self._holds[reason] = api_keys
+        self._wake_held()
         return partial(self.admit_clients, reason)
 
     def admit_clients(self, reason: str) -> None:
-        self._holds.discard(reason)
-        if not self._holds and (admitted := self._admitted) is not None:
-            self._admitted = None
-            self._publish()
-            admitted.resolve(None)
+        if reason in self._holds:
+            del self._holds[reason]
+            self._wake_held()
+
+    def _wake_held(self) -> None:
+        changed, self._holds_changed = self._holds_changed, Reply()
+        self._publish()
+        changed.resolve(None)
+
+    def is_held(self, api_key: int | None) -> bool:
+        """Return whether requests of this API are held. None stands for a request to an HTTP service."""
+        return any(api_keys is None or api_key in api_keys for api_keys in self._holds.values())
+
+    def admitted(self, api_key: int | None) -> Work[None]:
+        """Wait until requests of this API are not held."""
+        while self.is_held(api_key):
+            yield self._holds_changed
+            yield  # in turns, as there may be many
 
     def _publish(self) -> None:
         """New policies, so that `may_match` is called again for the next request of each client and API."""
-        self.broker.change_policies(faults=self if self._has_had_rules or self._admitted is not None else None)
+        self.broker.change_policies(faults=self if self._has_had_rules or self._holds else None)
 
     def may_match(self, context: RequestContext) -> bool:
         """Whether requests with this header need `fault_for`."""
@@ -132,7 +146,7 @@ class BrokerFaults:
             else:
                 is_near = rule.api_keys is None or context.api_key in rule.api_keys
                 self._note(state.near_misses if is_near else state.others, context)
-        return is_needed or self._admitted is not None
+        return is_needed or self.is_held(context.api_key)
 
     def _note(self, misses: dict[str, None], context: RequestContext, items: str = "") -> None:
         if len(misses) < _MISSES_MAX:
@@ -157,9 +171,7 @@ class BrokerFaults:
         self, context: RequestContext, message: Message, connection: Connection | None
     ) -> Work[InjectedFault | None]:
         """Raises ProtocolError if the connection is to be closed."""
-        if self._admitted is not None:
-            yield self._admitted
-            yield  # in turns, as there may be many
+        yield from self.admitted(context.api_key)
         if connection in self.lost:
             raise ProtocolError("a fault rule has closed the connection")
         request = _Request(context.api_key, context.api_version, context.client_id, message)

@@ -1,0 +1,32 @@
+"""Says what a `reset` or `restore` has deleted, and in which cluster."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    from klamm.control.order import Order
+
+log = logging.getLogger(__name__)
+
+_NAMES_MAX: Final = 10
+
+
+def report_deletion(order: Order, control: str, besides: str = "", **deleted: Collection[str]) -> dict[str, Any]:
+    """Log what a control has deleted, and return it as a result. `deleted` has names by kind, such as `topics`.
+
+    An example of the text: "reset of cluster q1Sh has deleted 2 topics (orders, refunds) and 0 groups".
+    """
+    names = {kind: sorted(each) for kind, each in deleted.items()}
+    parts = [_counted(kind, each) for kind, each in names.items()] + [besides] * bool(besides)
+    text = f"{control} of cluster {order.cluster.cluster_id} has deleted {' and '.join(parts)}"
+    log.info("%s", text)
+    return {"cluster_id": order.cluster.cluster_id, "deleted": names, "text": text}
+
+
+def _counted(kind: str, names: list[str]) -> str:
+    count = f"{len(names)} {kind.removesuffix('s') if len(names) == 1 else kind}"
+    more = ", ..." if len(names) > _NAMES_MAX else ""
+    return f"{count} ({', '.join(names[:_NAMES_MAX])}{more})" if names else count

@@ -1,0 +1,47 @@
+"""Holds client requests while `reset` or `restore` runs, so that clients see the control as a single step."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Collection
+from typing import TYPE_CHECKING, Final
+
+from klamm.control.inside import per_engine
+from klamm.control.open_transactions import resume_transactions
+from klamm.server.network.injected_fault import faults_of
+
+if TYPE_CHECKING:
+    from klamm.control.inside import Inside
+    from klamm.control.order import Order
+    from klamm.runtime.steps import Work
+
+_REASON: Final = "control"
+_RELEASE_S: Final = 2.0
+"""How long a failed control waits for a stalled node. That node still releases its clients when it resumes."""
+
+
+async def hold_requests(order: Order, api_keys: Collection[int] | None) -> None:
+    """Hold client requests of these APIs (None: all) on every broker, and release all other held requests."""
+    await order.cluster.repeat("hold", _hold, api_keys)
+
+
+@contextlib.asynccontextmanager
+async def released_at_exit(order: Order) -> AsyncIterator[None]:
+    """Undo `hold_requests` and `drain_transactions` when the block exits, also if the control fails."""
+    try:
+        yield
+    finally:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_RELEASE_S):
+                await asyncio.gather(hold_requests(order, ()), resume_transactions(order))
+
+
+@per_engine
+def _hold(inside: Inside, api_keys: Collection[int] | None) -> Work[None]:
+    faults = faults_of(inside.broker)
+    if api_keys is None or api_keys:
+        faults.hold_clients(_REASON, api_keys)
+    else:
+        faults.admit_clients(_REASON)
+    yield  # the released requests go first

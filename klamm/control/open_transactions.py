@@ -1,0 +1,88 @@
+"""Ends the open transactions before a control: their producers get time to commit, and the rest can be aborted."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.control.errors import NotYet
+from klamm.control.inside import per_engine
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+
+if TYPE_CHECKING:
+    from klamm.control.inside import Inside
+    from klamm.control.order import Order
+    from klamm.coordinators.transactions.transaction_shard import TransactionShard
+    from klamm.log.machine import Decision
+    from klamm.runtime.steps import Work
+
+GRACE_MS: Final = 1000
+"""How long after its beginning a transaction may end by itself, before a control aborts it."""
+
+
+async def drain_transactions(order: Order, limit_ms: float, max_age_ms: float) -> None:
+    """Stop new transactions from beginning, and give the open ones time to commit or abort.
+
+    Waits for at most `limit_ms`, and not for transactions older than `max_age_ms`. A producer that tries to begin a
+    transaction gets CONCURRENT_TRANSACTIONS, which all clients retry.
+    """
+    clock = order.cluster.clock
+    deadline_ms = clock.monotonic_ms() + limit_ms
+
+    async def attempt() -> None:
+        for ages_ms in await order.cluster.on_running(_pause_transactions, True):
+            for name, age_ms in ages_ms.items():
+                if age_ms < max_age_ms and clock.monotonic_ms() < deadline_ms:
+                    raise NotYet(f"the transaction of {name} is open")
+
+    await order.until(attempt)
+
+
+async def resume_transactions(order: Order) -> None:
+    """Allow new transactions again after `drain_transactions`."""
+    await order.cluster.on_running(_pause_transactions, False)
+
+
+async def abort_transactions(order: Order) -> None:
+    """Abort the open transactions, which fences their producers, and wait until all transactions have ended."""
+    await order.until(lambda: order.on_brokers(_abort_transactions))
+
+
+# -- inside a broker --
+
+
+@per_engine
+def _pause_transactions(inside: Inside, is_paused: bool) -> Work[dict[str, float]]:
+    """Set whether new transactions are refused. Returns the age of each open transaction, by transactional id."""
+    yield
+    broker = inside.broker
+    if not broker.has_transactions:
+        return {}
+    broker.transactions.is_paused = is_paused
+    return {
+        name: broker.runtime.kafka_clock.age_ms(shard.transactions[name].start_ms)
+        for shard in broker.transactions.runtime.shards
+        for name in shard.open_ids
+    }
+
+
+def _abort_transactions(inside: Inside) -> Work[None]:
+    """Transactional ids stay, so that a producer without an open transaction can go on."""
+    yield
+    if not inside.broker.has_transactions:
+        return
+    runtime, pending = inside.broker.transactions.runtime, []
+    if runtime.is_loading:
+        raise KafkaError(errors.COORDINATOR_LOAD_IN_PROGRESS)
+    for shard in runtime.shards:
+        for transactional_id in list(shard.transactions):
+            runtime.run(transactional_id, partial(_abort, transactional_id))
+            if shard.transactions[transactional_id].is_ending:
+                pending.append(transactional_id)
+    if pending:
+        raise NotYet(f"the transaction of {pending[0]} has not ended")
+
+
+def _abort(transactional_id: str, shard: TransactionShard) -> Decision[None, Any]:
+    return shard.abort(transactional_id)

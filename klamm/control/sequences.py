@@ -1,0 +1,187 @@
+"""Carries the sequence numbers of idempotent producers over a `reset` or `restore`.
+
+A producer that stays connected continues with its next sequence number, but the partition has lost the batches before
+it. If the partition expected an older number, the producer would fail with OUT_OF_ORDER_SEQUENCE_NUMBER. If it accepted
+any number, a batch could overtake an earlier one that got a retriable error, and the earlier one would be lost. So the
+control reads the last sequence numbers from the old partitions, and sets them as `ProducerState.former` in the new.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from itertools import islice
+from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
+
+from klamm.control.replicas import PartitionKey
+from klamm.server.topic_listing import INTERNAL_TOPICS
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.control.inside import Inside
+    from klamm.control.order import Order
+    from klamm.log.producers.producer_state import ProducerState
+    from klamm.metadata.image.image import MetadataDelta, MetadataImage
+    from klamm.runtime.steps import Work
+    from klamm.server.broker import Broker
+    from klamm.server.replication.partition import Partition
+
+K = TypeVar("K")
+V = TypeVar("V")
+LastSequences: TypeAlias = dict[int, tuple[int, int]]
+"""Producer id -> the producer's epoch and last sequence number in one partition."""
+ByTopic: TypeAlias = dict[str, dict[int, LastSequences]]
+"""Topic name -> partition index -> sequences."""
+
+_KEPT_MAX: Final = 1000
+"""The limit for the producers of a partition, and for the topics that do not exist. The newest are kept."""
+
+
+class _Carried(NamedTuple):
+    """The sequences that a control has given to existing partitions at `time_ms`.
+
+    `restored_offsets` has the end offset of each partition in the snapshot, and is empty after a reset.
+    """
+
+    sequences: dict[PartitionKey, LastSequences]
+    restored_offsets: Mapping[PartitionKey, int]
+    time_ms: int
+
+
+class BrokerSequences:
+    """Gives the carried sequences to each partition that this broker leads, and reads them for the next control."""
+
+    def __init__(self, broker: Broker) -> None:
+        self._broker = broker
+        self._carried = _Carried({}, {}, 0)
+        self._missing: ByTopic = {}
+        """The sequences of topics that do not exist. Only the next topic with the same name gets them."""
+        self._watched: list[tuple[str, int, LastSequences, ProducerState]] = []
+        broker.metadata.add_publisher(self._publish)
+        broker.replicas.on_leadership(self._on_leadership)
+
+    def watch(self) -> None:
+        """Keep the producer state of all replicas, so that `read` works after they are deleted or the node is killed.
+
+        Reading only then includes the batches that were still being appended when the control began.
+        """
+        topics = self._broker.metadata.image.topics.by_name
+        self._watched = [
+            (name, index, self._former((topics[name].topic_id, index)), log.producers)
+            for (name, index), log in self._broker.log_dirs.logs.items()
+            if name in topics and name not in INTERNAL_TOPICS
+        ]
+
+    def read(self) -> ByTopic:
+        """Return the last sequences in the watched replicas, and those that are still kept for missing topics."""
+        parts = [self._missing]
+        for name, index, former, state in self._watched:
+            current = {key: (entry.producer_epoch, entry.last_sequence) for key, entry in state.producers.items()}
+            parts += [{name: {index: sequences}} for sequences in (former, current) if sequences]
+        return merged(parts)
+
+    def carry(self, carried: _Carried) -> None:
+        self._carried, self._watched = carried, []
+        for partition in self._broker.replicas:
+            self._on_leadership(partition, True)
+
+    def await_topics(self, missing: ByTopic) -> None:
+        self._missing = dict(missing)
+        self._adopt(self._broker.metadata.image, list(missing))
+        self.carry(self._carried)
+
+    def _adopt(self, image: MetadataImage, names: Iterable[str]) -> None:
+        """Move the sequences of the topics that now exist from their name to their topic id."""
+        for name in names:
+            if name in self._missing and (topic := image.topics.by_name.get(name)) is not None:
+                for index, sequences in self._missing.pop(name).items():
+                    self._carried.sequences.setdefault((topic.topic_id, index), sequences)
+
+    def _former(self, key: PartitionKey) -> LastSequences:
+        """Return the carried sequences of a partition, unless producer.id.expiration.ms has passed since then.
+
+        After that time a producer may have written further batches that the partition has forgotten.
+        """
+        broker = self._broker
+        expiration_ms = next(iter(broker.log_dirs.directories)).producer_id_expiration_ms
+        is_expired = broker.runtime.kafka_clock.age_ms(self._carried.time_ms) >= expiration_ms
+        return {} if is_expired else self._carried.sequences.get(key, {})
+
+    def _on_leadership(self, partition: Partition, leads: bool) -> None:
+        if leads:
+            self._adopt(self._broker.metadata.image, [partition.topic])
+            key, state = (partition.topic_id, partition.index), partition.log.producers
+            state.former, state.restored_offset = self._former(key), self._carried.restored_offsets.get(key, 0)
+
+    def _publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        if self._missing and delta.topics is not None:
+            changed = delta.topics.changed_topics.keys() & image.topics.by_id.keys()
+            self._adopt(image, [image.topics.by_id[topic_id].name for topic_id in changed])
+
+
+def merged(parts: Iterable[ByTopic]) -> ByTopic:
+    """Combine what several replicas know: the highest epoch and sequence number of each producer counts."""
+    result: ByTopic = {}
+    for part in parts:
+        for name, partitions in part.items():
+            topic = result[name] = result.pop(name, {})
+            for index, sequences in partitions.items():
+                known = topic.setdefault(index, {})
+                for producer_id, last in sequences.items():
+                    known[producer_id] = max(known.pop(producer_id, last), last)
+    return result
+
+
+async def carry_over(order: Order, sequences: ByTopic, restored_offsets: Mapping[PartitionKey, int]) -> None:
+    """Give `sequences` to the topics with their names: now if a topic exists, and otherwise when it is created.
+
+    Call this while clients are held. A broker that restarts gets only the sequences of the topics that exist now.
+    """
+    topic_ids = await order.until(lambda: order.on_any(_topic_ids))
+    sequences = {name: {index: _newest(each) for index, each in topic.items()} for name, topic in sequences.items()}
+    existing = {
+        (topic_ids[name], index): each
+        for name, topic in sequences.items()
+        if name in topic_ids
+        for index, each in topic.items()
+    }
+    missing = {name: topic for name, topic in sequences.items() if name not in topic_ids}
+    await order.cluster.repeat("sequences", _carry, _Carried(existing, restored_offsets, order.cluster.clock.time_ms()))
+    await order.cluster.on_running(_await_topics, _newest(missing))
+
+
+def _newest(entries: dict[K, V]) -> dict[K, V]:
+    return dict(islice(entries.items(), max(len(entries) - _KEPT_MAX, 0), None))
+
+
+# -- inside a broker --
+
+
+def watch_sequences(inside: Inside) -> Work[None]:
+    inside.kept(BrokerSequences).watch()
+    yield
+
+
+def watcher(inside: Inside) -> Work[BrokerSequences]:
+    """Like `watch_sequences`, for a node in this process that is about to be killed: call `read` on the result."""
+    yield from watch_sequences(inside)
+    return inside.kept(BrokerSequences)
+
+
+def read_sequences(inside: Inside) -> Work[ByTopic]:
+    yield
+    return inside.kept(BrokerSequences).read()
+
+
+def _topic_ids(inside: Inside) -> Work[dict[str, bytes]]:
+    yield
+    return {name: topic.topic_id for name, topic in inside.broker.metadata.image.topics.by_name.items()}
+
+
+def _carry(inside: Inside, carried: _Carried) -> Work[None]:
+    inside.kept(BrokerSequences).carry(carried)
+    yield
+
+
+def _await_topics(inside: Inside, missing: ByTopic) -> Work[None]:
+    inside.kept(BrokerSequences).await_topics(missing)
+    yield
