@@ -8,7 +8,6 @@ from collections.abc import AsyncIterator, Collection
 from typing import TYPE_CHECKING, Final
 
 from klamm.control.inside import per_engine
-from klamm.control.open_transactions import resume_transactions
 from klamm.server.network.injected_fault import faults_of
 
 if TYPE_CHECKING:
@@ -28,20 +27,23 @@ async def hold_requests(order: Order, api_keys: Collection[int] | None) -> None:
 
 @contextlib.asynccontextmanager
 async def released_at_exit(order: Order) -> AsyncIterator[None]:
-    """Undo `hold_requests` and `drain_transactions` when the block exits, also if the control fails."""
+    """Release all held requests when the block exits, also if the control fails."""
     try:
         yield
     finally:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_RELEASE_S):
-                await asyncio.gather(hold_requests(order, ()), resume_transactions(order))
+                await hold_requests(order, ())
 
 
 @per_engine
 def _hold(inside: Inside, api_keys: Collection[int] | None) -> Work[None]:
+    """The end of a complete hold also ends the pause of `drain_transactions`."""
     faults = faults_of(inside.broker)
     if api_keys is None or api_keys:
         faults.hold_clients(_REASON, api_keys)
     else:
         faults.admit_clients(_REASON)
+    if api_keys is not None and inside.broker.has_transactions:
+        inside.broker.transactions.is_paused = False
     yield  # the released requests go first

@@ -6,7 +6,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.errors import NotYet
-from klamm.control.inside import per_engine
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 
@@ -25,23 +24,18 @@ async def drain_transactions(order: Order, limit_ms: float, max_age_ms: float) -
     """Stop new transactions from beginning, and give the open ones time to commit or abort.
 
     Waits for at most `limit_ms`, and not for transactions older than `max_age_ms`. A producer that tries to begin a
-    transaction gets CONCURRENT_TRANSACTIONS, which all clients retry.
+    transaction gets CONCURRENT_TRANSACTIONS, which all clients retry, until the control releases its held requests.
     """
     clock = order.cluster.clock
     deadline_ms = clock.monotonic_ms() + limit_ms
 
     async def attempt() -> None:
-        for ages_ms in await order.cluster.on_running(_pause_transactions, True):
+        for ages_ms in await order.cluster.on_running(_pause_transactions):
             for name, age_ms in ages_ms.items():
                 if age_ms < max_age_ms and clock.monotonic_ms() < deadline_ms:
                     raise NotYet(f"the transaction of {name} is open")
 
     await order.until(attempt)
-
-
-async def resume_transactions(order: Order) -> None:
-    """Allow new transactions again after `drain_transactions`."""
-    await order.cluster.on_running(_pause_transactions, False)
 
 
 async def abort_transactions(order: Order) -> None:
@@ -52,14 +46,13 @@ async def abort_transactions(order: Order) -> None:
 # -- inside a broker --
 
 
-@per_engine
-def _pause_transactions(inside: Inside, is_paused: bool) -> Work[dict[str, float]]:
-    """Set whether new transactions are refused. Returns the age of each open transaction, by transactional id."""
+def _pause_transactions(inside: Inside) -> Work[dict[str, float]]:
+    """Refuse new transactions, and return the age of each open transaction, by transactional id."""
     yield
     broker = inside.broker
     if not broker.has_transactions:
         return {}
-    broker.transactions.is_paused = is_paused
+    broker.transactions.is_paused = True
     return {
         name: broker.runtime.kafka_clock.age_ms(shard.transactions[name].start_ms)
         for shard in broker.transactions.runtime.shards

@@ -22,7 +22,7 @@ from klamm.runtime.network import TcpNetwork
 from klamm.server.config.profiles import DEFAULT_HOST
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
     from klamm.faults.rules import Rule
     from klamm.kproto.request import TopicPartition
@@ -74,6 +74,9 @@ class Front:
     def replace_rules(self, given: Sequence[Rule]) -> None:
         self._misses = {rule: self._misses.get(rule, ({}, {})) for rule in given}
         self._faults.replace(given)
+
+    def hold(self, api_keys: Collection[int] | None) -> None:
+        self._faults.pause(api_keys)
 
     def look(self, rule_ids: Sequence[int]) -> list[tuple[int, int, list[str], list[str]]]:
         """For each rule: its hits that lack Kafka's response, and requests of its APIs and others that it missed."""

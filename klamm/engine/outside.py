@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -250,6 +250,10 @@ class Outside:
         self._front.replace_rules(active)
         yield
         return False
+
+    def hold(self, api_keys: Collection[int] | None) -> Work[None]:
+        self._front.hold(api_keys)
+        yield
 
     def counts(self) -> Work[list[tuple[int, int]]]:
         """No client has come before the rules."""

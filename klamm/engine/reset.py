@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Mapping
+from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client import acls, configs, groups, quotas, topics, users
 from klamm.client.operation import FindCoordinators, Operation, Send, check
-from klamm.control.baseline import restore_features
+from klamm.control.baseline import Kept, restore_features
+from klamm.control.deletion_report import report_deletion
 from klamm.control.errors import NotYet
+from klamm.control.hold import hold_requests, released_at_exit
 from klamm.control.order import Order
 from klamm.control.presence import SILENCE_MS
 from klamm.control.seeding import Seed, plant
 from klamm.control.topics import Deleted
 from klamm.engine.outside import Outside, ask, remove_members
-from klamm.kproto import errors
+from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.list_config_resources import ListConfigResourcesRequest
@@ -36,6 +38,8 @@ _OWN_SOURCES: Final = {_CLIENT_METRICS: 7, _GROUP: 8}
 _SWITCHED_OFF: Final = (errors.SECURITY_DISABLED, errors.DELEGATION_TOKEN_AUTH_DISABLED, errors.UNSUPPORTED_VERSION)
 _OPEN_STATES: Final = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"]
 _TRANSACTION_MS: Final = 1
+_PARTS: Final = {"users": ("users", "tokens"), "acls": ("acls",), "quotas": ("quotas",), "settings": ("configs",)}
+"""The fields of `_State` that each item of `keep` stands for."""
 
 
 class _State(NamedTuple):
@@ -66,26 +70,34 @@ async def remember(order: Order, *, has_users: bool) -> None:
     baseline.features = await order.until(lambda: order.brokers[0].call(Outside.feature_levels, ()))
 
 
-async def reset(order: Order) -> dict[str, Any]:
-    baseline, seed = order.cluster.kept(_Baseline), order.cluster.seed or Seed()
-    for forget in list(order.cluster.on_reset.values()):
+async def reset(order: Order, *, keep: Collection[Kept] = ()) -> dict[str, Any]:
+    cluster = order.cluster
+    baseline, seed = cluster.kept(_Baseline), cluster.seed or Seed()
+    for forget in list(cluster.on_reset.values()):
         await forget(order)
-    await order.settle()
-    await order.until(lambda: order.on_any(restore_features, baseline.features))
-    await _run(order, partial(_restore, baseline))
-    await _run(order, _abort_transactions)
-    order.cluster.kept(Deleted).names.update(await _run(order, _delete_topics))
-    await order.settle()
-    if seed.topics:
-        await plant(Seed(seed.topics), order)
+    deleted_topics: set[str] = set()
     expelled: dict[str, int] = {}
-    await _run(order, partial(_dissolve_groups, expelled))
-    # As with klamm, a member that has not joined again by then is not polled, or gone.
-    deadline_ms = order.cluster.clock.monotonic_ms() + SILENCE_MS
-    await _run(order, lambda: _check_back(expelled if order.cluster.clock.monotonic_ms() < deadline_ms else {}))
-    if seed.records:
-        await plant(seed._replace(topics=()), order)
-    return {}
+    async with released_at_exit(order):
+        await hold_requests(order, None)
+        await order.settle()
+        if "settings" not in keep:
+            await order.until(lambda: order.on_any(restore_features, baseline.features))
+        await _run(order, partial(_restore, baseline, keep))
+        await _run(order, _abort_transactions)
+        await _run(order, partial(_delete_topics, deleted_topics))
+        cluster.kept(Deleted).names.update(deleted_topics)
+        await order.settle()
+        if seed.topics:
+            await plant(Seed(seed.topics), order)
+        await _run(order, partial(_dissolve_groups, expelled))
+        await hold_requests(order, [apis.PRODUCE])
+        # As with klamm, a member that has not joined again by then is not polled, or gone.
+        deadline_ms = cluster.clock.monotonic_ms() + SILENCE_MS
+        await _run(order, lambda: _check_back(expelled if cluster.clock.monotonic_ms() < deadline_ms else {}))
+        await _run(order, partial(_delete_unused, [group_id for group_id, count in expelled.items() if count]))
+        if seed.records:
+            await plant(seed._replace(topics=()), order)
+    return report_deletion(order, "reset", topics=deleted_topics, groups=expelled)
 
 
 async def _run(order: Order, operation: Any) -> Any:
@@ -129,8 +141,9 @@ def _state() -> Operation[_State]:
     )
 
 
-def _restore(baseline: _Baseline) -> Operation[None]:
-    now, wanted = (yield from _state()), baseline.state
+def _restore(baseline: _Baseline, keep: Collection[Kept]) -> Operation[None]:
+    now = yield from _state()
+    wanted = baseline.state._replace(**{name: getattr(now, name) for kind in keep for name in _PARTS[kind]})
     for resource in {*now.configs, *(each for each in wanted.configs if each[0] != configs.BROKER)}:
         if changes := _changes(now.configs.get(resource, {}), wanted.configs.get(resource, {})):
             yield from configs.alter_configs(*resource, changes.items())
@@ -145,7 +158,7 @@ def _restore(baseline: _Baseline) -> Operation[None]:
         yield from users.delete_password(name, mechanism)
     for hmac in now.tokens - wanted.tokens:
         yield from users.expire_token(hmac, -1)
-    if baseline.has_users:
+    if baseline.has_users and "users" not in keep:
         yield from _create_users()
 
 
@@ -173,27 +186,42 @@ def _abort_transactions() -> Operation[None]:
         raise NotYet(f"the transaction of {pending[0]} has not ended")
 
 
-def _delete_topics() -> Operation[list[str]]:
+def _delete_topics(deleted: set[str]) -> Operation[None]:
     if names := [topic.name for topic in (yield from topics.list_topics()) if not topic.is_internal]:
+        deleted.update(names)
         yield from topics.delete_topics(names, if_exists=True)
-    return names
 
 
 def _dissolve_groups(expelled: dict[str, int]) -> Operation[None]:
-    """Each group once. `expelled` gets the numbers of their members."""
+    """Remove the members of each group once, and note their number in `expelled`.
+
+    A group with members stays for now: a KIP-848 consumer treats GROUP_ID_NOT_FOUND for its heartbeat as fatal. The
+    group's offsets have been deleted with their topics.
+    """
     for listed in (yield from groups.list_groups()):
         if listed.group_id not in expelled:
-            count = 0
-            try:
+            with _unless_gone_or_in_use():
                 group = yield from groups.describe_group(listed.group_id)
-                count = len(group.members)
                 yield from remove_members(group, group.members)
-                yield from groups.delete_group(group.group_id)
-            except KafkaError as error:
-                # A member that is back already keeps its group, whose offsets have gone with their topics.
-                if error.code not in (errors.GROUP_ID_NOT_FOUND, errors.NON_EMPTY_GROUP):
-                    raise
-            expelled[listed.group_id] = count
+                if not group.members:
+                    yield from groups.delete_group(group.group_id)
+                expelled[listed.group_id] = len(group.members)
+
+
+def _delete_unused(group_ids: Collection[str]) -> Operation[None]:
+    """Delete the groups that no member has joined again."""
+    for group_id in group_ids:
+        with _unless_gone_or_in_use():
+            yield from groups.delete_group(group_id)
+
+
+@contextlib.contextmanager
+def _unless_gone_or_in_use() -> Iterator[None]:
+    try:
+        yield
+    except KafkaError as error:
+        if error.code not in (errors.GROUP_ID_NOT_FOUND, errors.NON_EMPTY_GROUP):
+            raise
 
 
 def _check_back(expelled: Mapping[str, int]) -> Operation[None]:

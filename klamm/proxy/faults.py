@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from enum import Enum
 from typing import TYPE_CHECKING, Final
 
@@ -47,6 +47,24 @@ class Faults:
         self._held: list[tuple[Rule, Lane, Held]] = []
         self._delayed: dict[Held, tuple[Rule, Lane]] = {}
         self.node_ids: dict[Address, int] = {}
+        self._paused_apis: Collection[int] | None = ()
+        self._paused: list[tuple[int | None, Lane, Held]] = []
+
+    def pause(self, api_keys: Collection[int] | None) -> None:
+        """Keep requests of these APIs (None: all) from the server, and pass on the others that have been waiting."""
+        self._paused_apis, waiting = api_keys, self._paused
+        self._paused = [entry for entry in waiting if self._is_paused(entry[0])]
+        for api_key, lane, held in waiting:
+            if not self._is_paused(api_key):
+                lane.ready(held)
+
+    def _is_paused(self, api_key: int | None) -> bool:
+        return self._paused_apis is None or api_key in self._paused_apis
+
+    def wait_if_paused(self, api_key: int | None, lane: Lane) -> None:
+        """Block the lane before a request of a paused API is put into it. None stands for encrypted bytes."""
+        if self._is_paused(api_key):
+            self._paused.append((api_key, lane, lane.hold()))
 
     def replace(self, given: Sequence[Rule]) -> None:
         """Apply these rules from now on. What the others hold or delay is released."""

@@ -172,6 +172,8 @@ class Link:
             self._has_begun = True
             self._detect_protocol(buffer, count)
         if self.is_raw:
+            if self._host.faults is not None:
+                self._host.faults.wait_if_paused(None, self._to_server)
             self._pass(0, self._to_server, buffer, count)
             return
         for frame in frames.received(count):
@@ -208,6 +210,7 @@ class Link:
         if host.watcher is not None or host.faults is not None:
             exchange.request_frame = data
         if host.faults is not None:
+            host.faults.wait_if_paused(exchange.api_key, self._to_server)
             host.faults.select(self.id, self.to, exchange)
             data = exchange.changed_frame or data
         chunks = (_SIZE.pack(len(data)), data)
