@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import Record, build_batch
+from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.partition import partition_metadata, timestamps
 from klamm.log.producers.producer_snapshot import encode
 from tests.log.conftest import Lab
@@ -410,3 +411,53 @@ def test_a_segment_under_a_wrong_name_leads_no_reader_past_others(lab: Any) -> N
     assert all(batch.base_offset < bases[2] for batch in read), "the first entry must not lead to later batches"
     found = timestamps.offset_for_timestamp(log, 0)
     assert found is not None and (found.offset, found.timestamp) == (bases[1], first_times[1] - 1)
+
+
+@pytest.mark.parametrize("recovery_point", [0, 2])
+def test_a_segment_that_overlaps_the_one_before_is_removed(lab: Any, recovery_point: int) -> None:
+    """A truncation to offset 2 had removed it, and a power cut has brought it back."""
+    log = lab.open()
+    lab.append(log, lab.batch(2))
+    log.roll()
+    lab.append(log, lab.batch(3, key=b"old"))
+    path = log.active_segment.path
+    old = lab.disk.read(path)
+    log.truncate_to(2)
+    lab.append(log, lab.batch(2, key=b"new"), epoch=1)
+    lab.disk.write_atomic(path, old)
+    recovered = lab.open(recovery_point=recovery_point, high_watermark=5)
+    (batch,) = records.batches(bytes(recovered.read(2, 1 << 20).data))
+    assert [record.key for record in records.iter_records(batch)] == [b"new", b"new"]
+    assert (recovered.log_end_offset, recovered.epochs.epoch_for(3), lab.disk.exists(path)) == (4, 1, False)
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_a_segment_that_was_gone_at_an_unclean_start_stays_gone(lab: Any, seed: int) -> None:
+    lab.disk = FaultyDisk(seed)
+    log = lab.open()
+    lab.disk.fsync_directory("/")
+    lab.append(log)
+    log.roll()
+    lab.append(log)
+    log.flush()
+    path = log.active_segment.path
+    lab.disk.rename(path, f"{path}.deleted")  # the first step of a truncation
+    lab.disk.process_kill()
+    assert lab.open().log_end_offset == 1
+    lab.disk.power_cut()
+    assert lab.open().log_end_offset == 1
+
+
+@pytest.mark.parametrize("stray", ["empty", "misnamed"])
+def test_a_segment_that_overlaps_only_by_its_name_costs_no_records(lab: Any, stray: str) -> None:
+    log = lab.open()
+    lab.append(log, lab.batch(3))
+    log.roll()
+    lab.append(log, lab.batch(3))
+    path = f"/data/t-0/{1:020}.log"
+    if stray == "empty":
+        lab.disk.write_atomic(path, b"")
+    else:
+        lab.disk.rename(log.active_segment.path, path)
+    recovered = lab.open()
+    assert (recovered.log_end_offset, recovered.size_bytes, len(recovered.segments)) == (6, log.size_bytes, 2)

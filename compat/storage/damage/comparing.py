@@ -124,11 +124,11 @@ def spans(data: bytes) -> tuple[dict[int, tuple[int, int, int]], int]:
 
 def disorder(outcome: Outcome) -> set[str]:
     """What the CRC did not see in the damaged segments that are read again: "offset", "magic"."""
-    found = set()
-    for base, data in outcome.given["log"].items():
+    found, expected = set(), 0
+    for base, data in sorted(outcome.given["log"].items()):
         if not outcome.is_read_again(base):
             continue
-        expected = base
+        expected = max(base, expected)
         for at, (first, last, _) in spans(data)[0].items():
             header = HEADER.unpack_from(data, at)
             if header[3] >= MAGIC:

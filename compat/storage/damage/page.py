@@ -25,6 +25,8 @@ Recovery checks that every batch is complete, that its CRC is valid, and that it
 ones. The log ends before the first batch that fails: the file is truncated there, and later segments are removed.
 Recovery also rebuilds indexes, aborted transactions, leader epochs and producer state from the batches.
 
+- A segment with offsets that the previous one has too is removed, with all later ones. A power cut can bring back
+  such a segment after an interrupted truncation. klamm prevents that: it syncs the directory after a recovery.
 - A segment whose batches are too far from its base offset is split (KAFKA-6264).
 - A segment that begins below its own name is a file with a wrong name. The directory goes offline and nothing is
   truncated; Kafka ends.

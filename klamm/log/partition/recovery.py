@@ -2,14 +2,16 @@
 
 After a clean shutdown, files are used as they are, and indexes are checked when first used. Otherwise everything from
 the recovery point on is read: the log ends at the first batch that is incomplete, damaged or out of order, and its
-indexes, epochs and producers are rebuilt from the batches. Everything below the recovery point was synced.
-docs/recovery.md explains where Kafka handles damage differently, and why.
+indexes, epochs and producers are rebuilt from the batches. Everything below the recovery point was synced. The
+directory is synced before anything is appended, so that removed segments stay removed. docs/recovery.md explains where
+Kafka handles damage differently, and why.
 """
 
 from __future__ import annotations
 
 import errno
 import logging
+from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from klamm.log.disk import checkpoint
@@ -98,7 +100,7 @@ def open_log(
         log_end_offset=found.end_offset,
         recovery_point=found.end_offset if is_clean else max(found.start_offset, min(recovery_point, found.end_offset)),
         snapshot_offset=found.snapshot_offset,
-        # After a crash it is not known which names are synced, nor whether removed files stay removed.
+        # After a crash it is not known whether the name of the directory itself is synced.
         has_new_files=is_new or not is_clean,
     )
     log.update_high_watermark(high_watermark)
@@ -138,7 +140,7 @@ def _load(
     snapshots = Snapshots(disk, directory, names, forget_before_ms, obsolete)
     producers = ProducerState()
     unread = len(segments) if is_clean else _first_to_read(segments, recovery_point)
-    is_read = unread < len(segments)
+    is_read = was_unclean = unread < len(segments)
     epochs = _read_epochs(disk, directory, segments[:unread])
     _check_indexes(segments[:unread], names, snapshots, log_start_offset)
     end_offset = -1
@@ -169,6 +171,9 @@ def _load(
     else:
         load_producers(producers, segments, snapshots, start_offset, end_offset, keep_at=bases[-2:])
     snapshots.remove_strays(set(bases))
+    if was_unclean:
+        # The last process may have died in a truncation. Its removed segments must not reappear after new records.
+        disk.fsync_directory(directory)
     snapshot_offset = snapshots.newest(start_offset)
     for segment in segments[:-1]:
         segment.is_sealed = True
@@ -283,8 +288,12 @@ def _trim(segment: LogSegment, next_offset: int) -> None:
 
 
 def _first_to_read(segments: list[LogSegment], recovery_point: int) -> int:
+    """Return the index of the segment with the recovery point, or of the one before if the two overlap."""
     first = max(len(segments) - 1, 0)
     while first > 0 and segments[first].base_offset > recovery_point:
+        first -= 1
+    # A truncation lowers the recovery point to the base offset of the first segment that it removes.
+    if first and segments[first].base_offset == recovery_point < segments[first - 1].next_offset():
         first -= 1
     return first
 
@@ -299,9 +308,9 @@ def _recover(
     log_start_offset: int,
     now_ms: int,
 ) -> int:
-    """Read the segments from `first` on, and truncate the log at the first invalid batch. Returns its end offset.
+    """Read the segments from `first` on, and truncate the log at the first invalid batch or overlapping segment.
 
-    `producers` then has the state at the end of the log. Raises OSError.
+    Returns the log's end offset. `producers` then has the state at that offset. Raises OSError.
     """
     snapshots.keep_between(log_start_offset, segments[first].base_offset)
     load_producers(producers, segments[:first], snapshots, log_start_offset, segments[first].base_offset)
@@ -309,6 +318,10 @@ def _recover(
     index = first
     while index < len(segments):
         segment = segments[index]
+        if _overlaps(segment, end_offset):
+            _logger.warning("%s overlaps the previous segment, which ends at offset %d", segment.path, end_offset)
+            _remove_from(disk, segments, index)
+            break
         if segment.base_offset > log_start_offset and segment.base_offset not in snapshots:
             snapshots.write(segment.base_offset, producers)
         size = segment.size
@@ -316,7 +329,7 @@ def _recover(
         if part.first_offset is not None and part.first_offset < segment.base_offset:
             reason = f"its first batch has offset {part.first_offset}, which is below the offset in the file name"
             raise MisplacedSegment(errno.EIO, reason, segment.path)
-        end_offset = part.next_offset
+        previous_end, end_offset = end_offset, part.next_offset
         rest = _split(disk, segments, index, part, now_ms) if part.overflows else None
         segment.take(part)
         if rest is not None:
@@ -326,14 +339,28 @@ def _recover(
                 continue
         elif part.size < size:
             _logger.warning("truncated %s to %d bytes, offset %d", segment.path, part.size, end_offset)
-            if segments[index + 1 :]:
-                _remove(disk, segments[index + 1 :])
-                disk.fsync_directory(
-                    segment.path.rpartition("/")[0]
-                )  # otherwise they may reappear after a crash, after other records
-                del segments[index + 1 :]
+            _remove_from(disk, segments, index + 1)
+        if not segment.size and segment.base_offset < previous_end:  # it would hide records of the previous segment
+            _remove(disk, [segments.pop(index)])
+            end_offset = previous_end
+            continue
         index += 1
     return end_offset
+
+
+def _overlaps(segment: LogSegment, previous_end: int) -> bool:
+    """Whether a segment has offsets that the previous segment has too, and not only a name that is too low.
+
+    That happens when a power cut brings back a segment that an interrupted truncation had removed.
+    """
+    if segment.base_offset >= previous_end:
+        return False
+    return any(header[0] < previous_end for _, header in islice(segment.headers(0, segment.size), 1))
+
+
+def _remove_from(disk: Disk, segments: list[LogSegment], index: int) -> None:
+    _remove(disk, segments[index:])
+    del segments[index:]
 
 
 def _drop_lost_end(disk: Disk, segments: list[LogSegment], first: int, end_offset: int, cleaned_offset: int) -> int:
@@ -353,7 +380,6 @@ def _drop_lost_end(disk: Disk, segments: list[LogSegment], first: int, end_offse
     if dropped:
         _logger.warning("truncated %s to offset %d: the later segments are empty", segments[-1].path, end_offset)
         _remove(disk, dropped)
-        disk.fsync_directory(segments[-1].path.rpartition("/")[0])
     return end_offset
 
 
