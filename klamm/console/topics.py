@@ -176,7 +176,7 @@ class Topics:
 
     def _row(self, topic: TopicImage, snapshot: Snapshot, last_ms: int | None) -> Json:
         state = snapshot.topics.get(topic.name, NOTHING)
-        config = self._cluster.image.config(TOPIC_RESOURCE, topic.name)
+        config = self._cluster.broker.settings.log_config(self._cluster.image, topic.name)
         rate = self._rate(topic.name, state)
         partitions = topic.partitions.values()
         return {
@@ -188,7 +188,7 @@ class Topics:
             "rate": None if rate is None else round(rate, 1),
             "last": last_ms,
             "internal": is_internal(topic.name),
-            "compacted": "compact" in config.get("cleanup.policy", ""),
+            "compacted": config.is_compact,
             "leaderless": sum(partition.leader < 0 for partition in partitions),
             "under_replicated": sum(len(partition.isr) < len(partition.replicas) for partition in partitions),
         }

@@ -20,6 +20,20 @@ def _bool(value: object) -> bool:
     return value if isinstance(value, bool) else _TRUE[str(value).strip().lower()]
 
 
+def is_true(text: str | None) -> bool:
+    """Read the stored value of a boolean setting. The metadata keeps it as the user wrote it, for example " True"."""
+    return text is not None and text.strip().lower() == "true"
+
+
+def _string(value: object) -> str:
+    return str(value).strip()
+
+
+def _float(value: Any) -> float:
+    """Convert a number, which may have one of Java's suffixes, as in "0.5d"."""
+    return float(value.strip().rstrip("fFdD") if isinstance(value, str) else value)
+
+
 def _list(value: object) -> frozenset[str]:
     parts = value.split(",") if isinstance(value, str) else list(value)  # type: ignore[call-overload]
     return frozenset(name for name in (str(part).strip() for part in parts) if name)
@@ -27,7 +41,7 @@ def _list(value: object) -> frozenset[str]:
 
 _FIELDS: Final[dict[str, tuple[str, Callable[[Any], Any], Any]]] = {
     "cleanup.policy": ("cleanup_policy", _list, frozenset(("delete",))),
-    "compression.type": ("compression_type", str, "producer"),
+    "compression.type": ("compression_type", _string, "producer"),
     "compression.gzip.level": ("compression_gzip_level", int, -1),
     "compression.lz4.level": ("compression_lz4_level", int, 9),
     "compression.zstd.level": ("compression_zstd_level", int, 3),
@@ -41,8 +55,8 @@ _FIELDS: Final[dict[str, tuple[str, Callable[[Any], Any], Any]]] = {
     "max.message.bytes": ("max_message_bytes", int, 1_048_588),
     "message.timestamp.after.max.ms": ("message_timestamp_after_max_ms", int, 3_600_000),
     "message.timestamp.before.max.ms": ("message_timestamp_before_max_ms", int, INT64_MAX),
-    "message.timestamp.type": ("message_timestamp_type", str, "CreateTime"),
-    "min.cleanable.dirty.ratio": ("min_cleanable_dirty_ratio", float, 0.5),
+    "message.timestamp.type": ("message_timestamp_type", _string, "CreateTime"),
+    "min.cleanable.dirty.ratio": ("min_cleanable_dirty_ratio", _float, 0.5),
     "min.compaction.lag.ms": ("min_compaction_lag_ms", int, 0),
     "preallocate": ("preallocate", _bool, False),
     "retention.bytes": ("retention_bytes", int, -1),

@@ -237,5 +237,5 @@ class RegistryService(HttpService):
 
 def _may_delete(own: Mapping[str, str]) -> bool:
     """Whether a topic's own settings allow retention to delete records. The defaults of brokers can change."""
-    is_unlimited = own.get("retention.ms") == own.get("retention.bytes") == "-1"
+    is_unlimited = all(int(own.get(name, 0)) < 0 for name in ("retention.ms", "retention.bytes"))
     return "delete" in own.get("cleanup.policy", "delete") and not is_unlimited

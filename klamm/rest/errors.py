@@ -31,6 +31,7 @@ _BAD_REQUESTS: Final = frozenset(
         errors.POLICY_VIOLATION,
         errors.SECURITY_DISABLED,
         errors.TOPIC_ALREADY_EXISTS,
+        errors.TOPIC_DELETION_DISABLED,
         errors.UNSUPPORTED_VERSION,
     }
 )

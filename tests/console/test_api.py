@@ -8,6 +8,7 @@ import json
 import pytest
 
 from tests.console.running import Console
+from tests.served_node import served_node
 
 
 def values(found: dict[str, list[dict[str, dict[str, str]]]]) -> list[str]:
@@ -200,3 +201,14 @@ def test_invalid_requests_get_a_reason(console: Console, path: str) -> None:
 def test_another_method_is_refused(console: Console, method: str, path: str, allowed: str) -> None:
     answer = console.ask(path, None, method, Content_Type="application/json")
     assert (answer.status, answer.headers["Allow"]) == (405, allowed)
+
+
+async def test_the_defaults_and_checks_of_the_broker_apply() -> None:
+    async with served_node(**{"log.cleanup.policy": "compact", "delete.topic.enable": "false"}) as node:
+        await node.create("t")
+        by_console = await node.http("POST", "/api/topic/delete", {"name": "t"}, {"content-type": "application/json"})
+        by_rest = await node.http("DELETE", f"/v3/clusters/{node.node.broker.cluster_id}/topics/t")
+        assert (by_console.status, by_rest.status) == (409, 400)
+        assert b"deletion is disabled" in by_console.body and b"deletion is disabled" in by_rest.body
+        (row,) = json.loads((await node.http("GET", "/api/topics")).body)["topics"]
+        assert (row["name"], row["compacted"]) == ("t", True)

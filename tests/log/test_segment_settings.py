@@ -104,3 +104,11 @@ def test_an_index_may_go_while_its_segment_is_deleted(lab: Any, monkeypatch: pyt
     monkeypatch.setattr(lab.disk, "rename", rename_late)
     assert log.delete_old_segments(0) == 4
     assert log.log_dir.failure is None
+
+
+def test_settings_are_read_as_the_broker_validates_them() -> None:
+    """`klamm log repair` passes the stored texts."""
+    config = LogConfig(
+        {"min.cleanable.dirty.ratio": " 0.25d", "message.timestamp.type": "LogAppendTime ", "compression.type": " lz4"}
+    )
+    assert (config.min_cleanable_dirty_ratio, config.is_log_append_time, config.compression_type) == (0.25, True, "lz4")

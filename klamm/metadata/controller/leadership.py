@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from klamm.kproto.metadata_records import PartitionChangeRecord
 from klamm.kproto.uuids import LOST_DIR, UNASSIGNED_DIR
+from klamm.log.log_config import is_true
 from klamm.metadata.controller.partition_change import Election, ElectionRules, Target, change_partition
 from klamm.metadata.image.image import BROKER_RESOURCE, TOPIC_RESOURCE, MetadataImage
 from klamm.metadata.image.partition import PartitionRegistration
@@ -161,7 +162,7 @@ class Leadership:
         return rules
 
     def is_unclean_allowed(self, topic: str) -> bool:
-        return self._config(self._state(), topic, UNCLEAN_LEADER_ELECTION) == "true"
+        return is_true(self._config(self._state(), topic, UNCLEAN_LEADER_ELECTION))
 
     def _update(
         self, selected: Selection, remove: int | None = None, add: int | None = None, unclean: int | None = None

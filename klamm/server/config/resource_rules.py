@@ -11,6 +11,7 @@ from typing import Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.log.log_config import is_true
 from klamm.metadata.controller.hash_order import in_hash_order
 from klamm.server.config.definitions import CLIENT_METRICS, GROUP, TOPIC, definitions
 from klamm.server.config.keys import Value
@@ -56,7 +57,7 @@ def check_topic(layers: Layers, existing: Mapping[str, str]) -> dict[str, Value 
             )
         if values["remote.storage.enable"]:
             _check_tiered(values, bool(layers.broker_value("remote.log.storage.system.enable")))
-        elif existing.get("remote.storage.enable", "").lower() == "true" and not values["remote.log.delete.on.disable"]:
+        elif is_true(existing.get("remote.storage.enable")) and not values["remote.log.delete.on.disable"]:
             raise _invalid(
                 "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote "
                 "data and turn to read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If "

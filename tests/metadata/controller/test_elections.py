@@ -21,7 +21,7 @@ TOPIC = b"t" * 16
 SETTINGS = ElectionSettings(balance_interval_ms=300_000, unclean_interval_ms=60_000)
 
 
-def image(partitions: int, *, unclean: bool = False, **fields: Any) -> MetadataImage:
+def image(partitions: int, *, unclean: str = "", **fields: Any) -> MetadataImage:
     delta = MetadataDelta(EMPTY)
     for name, level in BOOTSTRAP.items():
         delta.apply(m.FeatureLevelRecord(name=name, feature_level=level))
@@ -40,7 +40,7 @@ def image(partitions: int, *, unclean: bool = False, **fields: Any) -> MetadataI
     if unclean:
         delta.apply(
             m.ConfigRecord(
-                resource_type=TOPIC_RESOURCE, resource_name="t", name="unclean.leader.election.enable", value="true"
+                resource_type=TOPIC_RESOURCE, resource_name="t", name="unclean.leader.election.enable", value=unclean
             )
         )
     given = {"replicas": [1, 2], "isr": [1, 2], "leader": 2, **fields}
@@ -86,10 +86,11 @@ def test_further_elections_follow_after_a_delay() -> None:
     assert delay(decision) == 10
 
 
-def test_unclean_elections_where_the_topic_allows_them() -> None:
+@pytest.mark.parametrize("enabled", ["true", "True", " TRUE "])
+def test_unclean_elections_where_the_topic_allows_them(enabled: str) -> None:
     lost = {"isr": [], "leader": -1, "replicas": [2, 1]}
     assert not control(image(1, **lost)).elect_unclean().records
-    decision = control(image(1, unclean=True, **lost)).elect_unclean()
+    decision = control(image(1, unclean=enabled, **lost)).elect_unclean()
     [record] = decision.records
     assert isinstance(record, m.PartitionChangeRecord)
     assert (record.leader, record.isr, record.leader_recovery_state) == (2, [2], 1)
