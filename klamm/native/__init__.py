@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING, Final
 
-FORM: Final = 8
+FORM: Final = 9
 """Increase it here and in `module.c` with each change of the C code. A module from an older source is not used."""
 
 

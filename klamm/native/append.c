@@ -102,8 +102,9 @@ static int write_directly(const Append *append, PyObject *file, PyObject *real_f
     return is_written;
 }
 
-/* Writes a batch beyond the end of its log. A failure takes the log directory offline, which Python then reports. */
-int write_batch(const Append *append, PyObject *real_file) {
+/* Writes a batch beyond the end of its log. If the first batch of a request fails, the log directory goes offline, which
+ * Python then reports. A later one leaves that to Python, which acknowledges the earlier batches before it tries again. */
+int write_batch(const Append *append, PyObject *real_file, int is_first) {
     PyObject *log = GET(append->partition, log), *segment = GET(log, active_segment), *file = GET(segment, _file);
     write_fixed(append->batch + BASE_OFFSET, 8, append->first_offset);
     write_fixed(append->batch + LEADER_EPOCH, 4, NUMBER(append->partition, leader_epoch));
@@ -114,8 +115,12 @@ int write_batch(const Append *append, PyObject *real_file) {
         Py_XDECREF(bytes);
     }
     write_fixed(append->batch + BASE_OFFSET, 8, 0); /* as it was, for Python */
-    if (!is_written && PyErr_ExceptionMatches(PyExc_OSError))
-        report_failure(log);
+    if (!is_written && PyErr_ExceptionMatches(PyExc_OSError)) {
+        if (is_first)
+            report_failure(log);
+        else
+            PyErr_Clear();
+    }
     return is_written;
 }
 
@@ -233,7 +238,7 @@ PyObject *native_append_own(PyObject *Py_UNUSED(module), PyObject *const *argume
     Append append = {.partition = arguments[0], .batch = batch.buf, .size = batch.len};
     int is_appended = RECORDS < batch.len && batch.len < GIL_BYTES && read_fixed(append.batch + PRODUCER_ID, 8) < 0 &&
                       !read_fixed(append.batch + BASE_OFFSET, 8) && read_fixed(append.batch + LAST_OFFSET_DELTA, 4) >= 0 &&
-                      check_append(&append) && write_batch(&append, arguments[2]);
+                      check_append(&append) && write_batch(&append, arguments[2], 1);
     if (is_appended)
         count_batch(&append);
     if (is_appended && !PyErr_Occurred())

@@ -126,7 +126,7 @@ typedef struct {
 int is_online(PyObject *log);
 void report_failure(PyObject *log); /* takes its directory offline for the OSError that is set */
 int check_append(Append *append);
-int write_batch(const Append *append, PyObject *real_file);
+int write_batch(const Append *append, PyObject *real_file, int is_first);
 void count_batch(const Append *append);
 int advance(PyObject *partition); /* returns whether requests may have to be woken */
 PyObject *native_append_own(PyObject *module, PyObject *const *arguments, Py_ssize_t given);

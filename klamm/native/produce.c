@@ -198,7 +198,7 @@ static int check_request(Serving *serving, int64_t correlation_id) {
 static int serve_request(Serving *serving, int64_t correlation_id) {
     int is_served = check_request(serving, correlation_id);
     for (Py_ssize_t i = 0; is_served && i < serving->count; i++)
-        is_served = write_batch(&serving->appends[i], GET(serving->shortcut, real_file));
+        is_served = write_batch(&serving->appends[i], GET(serving->shortcut, real_file), i == 0);
     for (Py_ssize_t i = 0; is_served && i < serving->count && !PyErr_Occurred(); i++)
         count_batch(&serving->appends[i]);
     for (Py_ssize_t i = 0; is_served && i < serving->count && !PyErr_Occurred(); i++)

@@ -1,5 +1,6 @@
 """Native code for Produce and Fetch against Python. For more seeds: `python -m tests.sim.shortcut`."""
 
+import errno
 import os
 import sys
 from unittest import mock
@@ -7,10 +8,11 @@ from unittest import mock
 import pytest
 
 from klamm import native
+from klamm.kproto import errors, records
 from klamm.kproto import metadata_records as m
-from klamm.kproto import records
 from klamm.kproto.messages.fetch import FetchRequest
-from klamm.kproto.messages.produce import ProduceRequest
+from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
+from klamm.log.disk.memory_disk import MemoryFile
 from klamm.log.partition import partition_log, validation
 from klamm.log.partition.record_checks import TakesLong
 from tests.server.replication.replication_lab import TOPIC, TOPIC_ID
@@ -280,3 +282,27 @@ def test_both_give_the_same_responses_and_files():
 def test_the_sanitizers_and_the_compiler_find_nothing():
     done = shortcut.run_sanitized(["--seeds", "12", "--from", str(SEED + 100)])
     assert done.returncode == 0 and done.stdout.startswith("12 seeds are alike")
+
+
+async def test_the_write_of_the_second_partition_fails(warm):
+    """Both sides acknowledge the first partition."""
+    row, write = ProduceRequest.TopicProduceData, MemoryFile.pwrite
+    batch = records.build_batch([records.Record(0, NOW_MS, None, None)])
+    data = [row.PartitionProduceData(index=index, records=batch) for index in (0, 1)]
+    frame = warm.frame(
+        0, 13, ProduceRequest(acks=1, timeout_ms=1, topic_data=[row(topic_id=TOPIC_ID, partition_data=data)])
+    )
+
+    def pwrite(file, data, position):
+        if f"/{TOPIC}-1/" in file.path:
+            raise OSError(errno.ENOSPC, "the disk is full")
+        write(file, data, position)
+
+    for _ in range(2):
+        warm.send(2, frame)
+    before = len(warm.sides[0].clients[2].received)
+    with mock.patch.object(MemoryFile, "pwrite", pwrite):
+        warm.send(2, frame)
+    for side in warm.sides:
+        (topic,) = ProduceResponse.decode(side.clients[2].received[before + 9 :], 13).responses
+        assert [each.error_code for each in topic.partition_responses] == [errors.NONE, errors.KAFKA_STORAGE_ERROR]
