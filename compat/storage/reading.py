@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import random
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from compat.harness.connection import COMMITTED, OF_GROUP, UNCOMMITTED, WHOLE, Connection, await_leaders, run_operation
@@ -23,10 +23,13 @@ from klamm.kproto.messages.offset_for_leader_epoch import OffsetForLeaderEpochRe
 from klamm.kproto.uuids import uuid_bytes
 
 Reading = dict[str, Any]
+Transactional = dict[int, list[tuple[int, bool]]]
+"""Producer id -> (last offset, whether it is a marker) of each of its transactional batches."""
 
 OFFSETS = "__consumer_offsets"
 INTERNAL = (OFFSETS, "__transaction_state", "__share_group_state")
 LISTED = "aborted transactions in the response"
+WITH_RECORDS = "aborted transactions that have records"
 FORGOTTEN = "producers that a restart forgets"
 EXPIRATION_MS = 86_400_000
 """producer.id.expiration.ms"""
@@ -72,14 +75,16 @@ def _read_partition(connection: Connection, topic: str, index: int, facts: Readi
     if topic in INTERNAL:
         facts[f"{key}: {PREFIX}"] = _prefix(connection, topic, index, start.offset, end)
         return
-    data, epochs, times = _walk(connection, topic, index, start.offset, end, UNCOMMITTED)
+    data, epochs, times, transactional = _walk(connection, topic, index, start.offset, end, UNCOMMITTED)
     facts[f"{key}: batches"] = data
     # After a deletion of the first records, a killed Kafka may return an older epoch: it had not stored the new start.
     facts[f"{key}: earliest"] = start.offset if start.offset or not end else start
     facts[f"{key}: latest"] = end
     facts[f"{key}: stable"] = stable = connection.offset(topic, index, LATEST, COMMITTED).offset
     facts[f"{key}: of the highest timestamp"] = connection.offset(topic, index, MAX_TIMESTAMP)
-    facts[f"{key}: committed batches"] = _walk(connection, topic, index, start.offset, stable, COMMITTED)[0]
+    facts[f"{key}: committed batches"] = committed = _walk(connection, topic, index, start.offset, stable, COMMITTED)[0]
+    listed = {one for row in committed if len(row) > 2 for one in row[-1] or ()}
+    facts[f"{key}: {WITH_RECORDS}"] = sorted(one for one in listed if has_records(*one, transactional))
     asked = sorted({t + d for t in times for d in (-1, 0, 1) if t + d >= 0})
     for at in chance.sample(asked, min(len(asked), PROBES)):
         facts[f"{key}: by time {at}"] = tuple(connection.offset(topic, index, at, i) for i in (UNCOMMITTED, COMMITTED))
@@ -106,9 +111,13 @@ def _fetch(connection: Connection, topic: str, index: int, offset: int, isolatio
 
 def _walk(
     connection: Connection, topic: str, index: int, offset: int, end: int, isolation: int
-) -> tuple[list[Any], set[int], set[int]]:
-    """Fetch whole segments from `offset` to `end`. Returns a row for each fetch, the epochs and the timestamps."""
+) -> tuple[list[Any], set[int], set[int], Transactional]:
+    """Fetch whole segments from `offset` to `end`.
+
+    Returns a row for each fetch, the epochs, the timestamps and the transactional batches.
+    """
     rows: list[Any] = []
+    transactional: Transactional = {}
     epochs: set[int] = set()
     times: set[int] = set()
     while offset < end:
@@ -122,9 +131,18 @@ def _walk(
             epochs.add(batch.partition_leader_epoch)
             times.update((batch.base_timestamp, batch.max_timestamp))
             last = batch.next_offset
+            if batch.is_transactional:
+                transactional.setdefault(batch.producer_id, []).append((batch.last_offset, batch.is_control))
         rows.append((offset, last, len(data), hashlib.sha256(data).hexdigest()[:16], _aborted(got)))
         offset = last
-    return rows, epochs, times
+    return rows, epochs, times, transactional
+
+
+def has_records(producer_id: int, first_offset: int, transactional: Transactional) -> bool:
+    """Whether a batch of the transaction that began at `first_offset` is left, other than its marker."""
+    return next(
+        (not is_marker for last, is_marker in transactional.get(producer_id, ()) if last >= first_offset), False
+    )
 
 
 def _prefix(connection: Connection, topic: str, index: int, offset: int, end: int) -> list[tuple[int, int, int]]:
@@ -182,12 +200,38 @@ def differences(left: Mapping[str, Any], right: Mapping[str, Any], over_restart:
     for key in sorted({*left, *right}):
         if over_restart and key.endswith((FORGOTTEN, LISTED)):
             continue
+        if key.endswith(WITH_RECORDS):
+            continue  # older recordings lack it, and the lists of the fetches show any difference
         a, b = left.get(key, "missing"), right.get(key, "missing")
+        if a != b and over_restart and "missing" not in (a, b):
+            a, b = _without_empty_transactions(key, (a, b), (left, right))
         if key.endswith(PREFIX) and isinstance(a, list) and isinstance(b, list):
             a, b = a[: len(b)], b[: len(a)]
         if a != b and not _is_known(key, a, b):
             lines.append(f"{key}: {_cut(a, b)} | {_cut(b, a)}")
     return lines
+
+
+def _without_empty_transactions(
+    key: str, values: Sequence[Any], readings: Sequence[Mapping[str, Any]]
+) -> Sequence[Any]:
+    """Remove the aborted transactions without records from the values of a fact.
+
+    Compaction removes the records of an aborted transaction long before its marker. Recovery rebuilds the transaction
+    index from the batches, so such a transaction is then missing or begins at its marker. No consumer can notice that.
+    """
+    partition, _, fact = key.partition(": ")
+    known = [each[name] for each in readings if (name := f"{partition}: {WITH_RECORDS}") in each]
+    kept = {tuple(one) for rows in known for one in rows}
+
+    def filtered(row: Sequence[Any]) -> list[Any]:
+        return [*row[:-1], [one for one in row[-1] if tuple(one) in kept]] if isinstance(row[-1], list) else [*row]
+
+    if known and fact == "committed batches":
+        return [[filtered(row) for row in value] for value in values]
+    if known and fact.startswith("from ") and fact.endswith(f", {COMMITTED}"):
+        return [filtered(value) for value in values]
+    return values
 
 
 def _is_known(key: str, left: Any, right: Any) -> bool:
