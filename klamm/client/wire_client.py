@@ -14,6 +14,7 @@ from klamm.kproto.apis import API_VERSIONS, APIS
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.schema import Message
+from klamm.system.calls import SYSTEM
 
 if TYPE_CHECKING:
     import ssl
@@ -68,7 +69,8 @@ class WireClient:
             client_id=self._client_id,
         )
         frame = header.encode(api.request_header_version(version)) + request.encode(version)
-        self._socket.sendall(struct.pack(">i", len(frame)) + frame)
+        with SYSTEM.without_sigpipe():
+            self._socket.sendall(struct.pack(">i", len(frame)) + frame)
         return self._correlation_id
 
     def receive(self, response: type[R], version: int, correlation_id: int) -> R:

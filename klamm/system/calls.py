@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     import socket
     import subprocess
     from collections.abc import Callable, Mapping, Sequence
+    from contextlib import AbstractContextManager
 
 
 class System(Protocol):
@@ -120,6 +121,12 @@ class System(Protocol):
 
     def wait_readable(self, pipe: IO[bytes], seconds: float, /) -> bool:
         """Wait until a pipe has data or has ended. False after `seconds`."""
+
+    def without_sigpipe(self) -> AbstractContextManager[None]:
+        """Make a write to a closed connection or pipe fail with EPIPE, whatever the program's action for SIGPIPE is.
+
+        This applies to the calling thread until the block ends, and to the threads that it starts.
+        """
 
     def has_parent(self, pid: int, /) -> bool:
         """Whether the process `pid`, which has started this one, is still running."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
+import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -58,6 +59,21 @@ class Descriptors:
             self._fill()
             while len(self._spares) > count:
                 os.close(self._spares.pop())
+            if count and self not in sys.meta_path:
+                sys.meta_path.insert(0, self)
+            elif not count and self in sys.meta_path:
+                sys.meta_path.remove(self)
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> None:
+        """Free the reserve before a module is imported, if no other descriptor is free.
+
+        While there is a reserve, this object is the first finder in `sys.meta_path`. It finds nothing itself.
+        """
+        try:
+            os.close(os.dup(self._null))
+        except OSError as error:
+            while is_short(error) and self._release():
+                pass
 
     def _fill(self) -> None:
         try:
@@ -135,7 +151,8 @@ class Descriptors:
 DESCRIPTORS: Final = Descriptors()
 """One per process, as the limit of file descriptors applies to the process, with all the nodes in it."""
 importing: Final = DESCRIPTORS.lend
-"""`with importing():` is for imports in a running node, which must also work when no descriptor is free.
+"""Every import gets the reserve if it needs it (`find_spec`), but another thread may refill the reserve first.
 
-It takes up to 64 system calls, so keep it off the path of ordinary requests.
+`with importing():` prevents that, for imports that a running node cannot repeat. It takes up to 64 system calls, so
+keep it off the path of ordinary requests.
 """

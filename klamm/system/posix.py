@@ -12,18 +12,20 @@ import signal
 import socket
 import struct
 import sys
+from contextlib import contextmanager
 from typing import IO, TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     import asyncio
     import subprocess
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
 assert sys.platform != "win32"
 
-# struct flock: Linux has (type, whence, start, length, owner), macOS (start, length, owner, type, whence).
-_FLOCK: Final = struct.Struct("qqihh" if sys.platform == "darwin" else "hhqqi4x")
-_FLOCK_TYPE_AT: Final = 20 if sys.platform == "darwin" else 0
+# struct flock: Linux has (type, whence, start, length, owner), macOS and the BSDs (start, length, owner, type, whence).
+# FreeBSD adds an int32 at the end.
+_FLOCK_BYTES: Final = 32
+_FLOCK_TYPE_AT: Final = 20 if sys.platform.startswith(("darwin", "freebsd", "openbsd", "netbsd", "dragonfly")) else 0
 _INT16: Final = struct.Struct("h")
 _UNSUPPORTED: Final = frozenset({errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.ENOSYS})
 """The errors of a system or file system that does not have an operation."""
@@ -124,7 +126,7 @@ def _set_lock(fd: int, *, is_locked: bool) -> None:
 
 def _whole_file(lock_type: int) -> bytes:
     """A `struct flock`."""
-    request = bytearray(_FLOCK.size)
+    request = bytearray(_FLOCK_BYTES)
     _INT16.pack_into(request, _FLOCK_TYPE_AT, lock_type)
     return bytes(request)
 
@@ -213,7 +215,23 @@ def watch_pipe(loop: asyncio.AbstractEventLoop, fd: int, on_data: Callable[[byte
 
 
 def wait_readable(pipe: IO[bytes], seconds: float) -> bool:
-    return bool(select.select([pipe], [], [], seconds)[0])
+    polling = select.poll()  # select() refuses descriptors from 1,024 on
+    polling.register(pipe, select.POLLIN)
+    return bool(polling.poll(max(seconds, 0) * 1000))
+
+
+@contextmanager
+def without_sigpipe() -> Iterator[None]:
+    if sys.platform == "darwin":  # it signals the process, not the thread; uvloop sets SO_NOSIGPIPE on its sockets
+        yield
+    else:
+        former = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGPIPE])
+        try:
+            yield
+        finally:
+            if signal.SIGPIPE not in former:
+                signal.sigtimedwait([signal.SIGPIPE], 0)  # discard it, or it would be delivered now
+                signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGPIPE])
 
 
 def has_parent(pid: int) -> bool:

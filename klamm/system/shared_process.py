@@ -1,4 +1,4 @@
-"""For nodes that share their process with a test: its limit of descriptors, and the children that it forks.
+"""For nodes that share their process with a test: its limit of descriptors, SIGPIPE, and the children that it forks.
 
 A forked child inherits every socket, and keeps it open after the node has closed it: a client would wait for the end of
 its connection, and a port would stay in use. So the child gives up the sockets of klamm before the fork returns.
@@ -47,7 +47,11 @@ _STATE: Final = _Sharing()
 
 @contextmanager
 def sharing_process(*, uses_files: bool) -> Iterator[None]:
-    """Around the life of a cluster. The limit of descriptors is raised until the last cluster has ended."""
+    """Prepare the process for a cluster that runs on the calling thread.
+
+    The descriptor limit is raised until the last cluster has ended. SIGPIPE is blocked for the thread, because the
+    program may have restored its default action, and event loops write to sockets without MSG_NOSIGNAL.
+    """
     with _STATE.lock:
         if sys.platform != "win32" and not _STATE.watches_forks:
             _STATE.watches_forks = True
@@ -60,7 +64,8 @@ def sharing_process(*, uses_files: bool) -> Iterator[None]:
         _STATE.has_used_files |= uses_files
         _STATE.count += 1
     try:
-        yield
+        with SYSTEM.without_sigpipe():
+            yield
     finally:
         with _STATE.lock:
             _STATE.count -= 1

@@ -19,6 +19,7 @@ import socket
 import stat
 import sys
 import threading
+from contextlib import AbstractContextManager, nullcontext
 from ctypes import wintypes
 from typing import IO, TYPE_CHECKING, Any, Final
 
@@ -343,6 +344,10 @@ def wait_readable(pipe: IO[bytes], seconds: float) -> bool:
             return False
         real_time.sleep(min(left, _POLL_S))
     return True
+
+
+def without_sigpipe() -> AbstractContextManager[None]:
+    return nullcontext()  # Windows has no such signal
 
 
 def _is_readable(fd: int) -> bool:

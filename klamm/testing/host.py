@@ -131,7 +131,8 @@ class Host:
 
 
 def _write(pipe: IO[bytes], message: object) -> None:
-    with contextlib.suppress(OSError, ValueError):  # the other side has ended, or this one has closed the pipe
+    # The other side may have ended, or this one may have closed the pipe.
+    with SYSTEM.without_sigpipe(), contextlib.suppress(OSError, ValueError):
         pipe.write(b"\n" + _MARK + b64encode(pickle.dumps(message)) + b"\n")
         pipe.flush()
 
