@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import struct
+import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -191,3 +192,22 @@ def test_a_truncation_without_a_descriptor_is_done_whole_or_not_at_all(lab: Any,
     end = log.log_end_offset
     assert end in (2, 5) and lab.append(log).base_offset == end and not log.truncation.cuts
     assert _offsets(log) == list(range(end + 1))
+
+
+def test_any_import_works_without_a_free_descriptor(tmp_path: Path, use_up: Any, monkeypatch: Any) -> None:
+    (tmp_path / "imported_late.py").write_text("VALUE = 7")
+    monkeypatch.syspath_prepend(tmp_path)
+    use_up()
+    assert __import__("imported_late").VALUE == 7
+    DESCRIPTORS.reserve(0)
+    assert DESCRIPTORS not in sys.meta_path
+
+
+def test_a_last_attempt_to_flush_is_reported_once(lab: Any, caplog: pytest.LogCaptureFixture) -> None:
+    lab.disk = FaultyDisk()
+    log = lab.open()
+    lab.append(log)
+    log.jobs.abandon()
+    lab.disk.fail("open", errno.EMFILE)
+    assert isinstance(log.flush().error, TooManyOpenFiles)
+    assert caplog.text.count("cannot open a file in log directory") == 1

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -551,3 +552,13 @@ async def test_real_files_and_threads(tmp_path: Path) -> None:
 
 async def _done(completion: Any) -> None:
     await completion
+
+
+@pytest.mark.parametrize(("removed", "is_online"), [("/data/t-0", True), ("/data", False)])
+def test_deleting_a_partition_whose_directory_the_user_has_removed(lab: Any, removed: str, is_online: bool) -> None:
+    dirs = lab.started()
+    dirs.create("t", 0, b"t" * 16, LogConfig())
+    lab.disk.remove_tree(removed)
+    with nullcontext() if is_online else pytest.raises(KafkaError):
+        dirs.delete("t", 0)
+    assert (dirs.get("t", 0), dirs.directories[0].failure is None) == (None, is_online)

@@ -8,7 +8,6 @@ any program has a file in it open.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from klamm.log.disk.disk import is_busy
@@ -46,7 +45,7 @@ class DeletedPartitions:
     def retire(self, directory: LogDir, key: TopicPartition, rename: Callable[[], None]) -> None:
         """Call `rename` until it has moved a partition's directory away. Raises OSError if the disk fails."""
         try:
-            rename()
+            _rename_unless_removed(directory, rename)
         except OSError as error:
             if not is_busy(error):
                 raise
@@ -74,8 +73,7 @@ class DeletedPartitions:
         of_directory = self._renames.get(directory, {})
         renames = of_directory.get(_path_key(key), [])
         while renames:
-            with suppress(FileNotFoundError):  # the user has removed it
-                renames[0]()
+            _rename_unless_removed(directory, renames[0])
             del renames[0]
         of_directory.pop(_path_key(key), None)
 
@@ -130,6 +128,15 @@ class DeletedPartitions:
         if key in self._stale[directory]:
             directory.checkpoints.write_now()
             self._stale[directory].clear()
+
+
+def _rename_unless_removed(directory: LogDir, rename: Callable[[], None]) -> None:
+    """Call `rename`, and ignore that the user has removed the partition's directory. Raises OSError."""
+    try:
+        rename()
+    except FileNotFoundError:
+        if not directory.disk.exists(directory.path):  # the whole log directory is gone, for example unmounted
+            raise
 
 
 def _path_key(key: TopicPartition) -> TopicPartition:

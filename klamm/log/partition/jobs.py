@@ -83,8 +83,11 @@ class LogJobs:
 
     def may_retry(self, error: OSError) -> bool:
         """Whether a job should be repeated. An error of the disk takes the log directory offline."""
-        is_passing = isinstance(self._log_dir.fail_unless_deleted(error, self._directory), TryLater)
-        return is_passing and self._log_dir.failure is None and not self._is_abandoned
+        return self.is_retriable(self._log_dir.fail_unless_deleted(error, self._directory))
+
+    def is_retriable(self, failure: Exception | None) -> bool:
+        """Whether a job should be repeated, given what `LogDir.fail_unless_deleted` has returned for its error."""
+        return isinstance(failure, TryLater) and self._log_dir.failure is None and not self._is_abandoned
 
     def drain(self) -> None:
         """Wait for all jobs of this log."""

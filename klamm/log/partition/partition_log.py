@@ -945,13 +945,14 @@ class PartitionLog:
         flushing, log_dir = self.flushing, self.log_dir
         written = min(target, self.log_end_offset)  # the log may have been truncated
         if isinstance(error, OSError):
-            if self.jobs.may_retry(error):
+            failure = log_dir.fail_unless_deleted(error, self.directory)
+            if self.jobs.is_retriable(failure):
                 # A truncation may run before the retry, which then replaces its epochs by older ones and syncs no
                 # later records.
                 self.epochs.mark_unwritten()
                 self.jobs.retry(work, partial(self._flushed, work, written), error)
                 return
-            error = log_dir.fail_unless_deleted(error, self.directory)
+            error = failure
         flushing.is_running = False
         if error is None:
             flushing.synced_offset = max(flushing.synced_offset, written)
