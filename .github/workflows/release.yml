@@ -50,7 +50,7 @@ jobs:
         run: |
           make wheels archives
           clients/node/pack.js
-          mvn -B -f clients/jvm -Prelease -DskipTests verify
+          mvn -B --strict-checksums -f clients/jvm -Prelease -DskipTests verify
       - name: Try the packages without Python
         run: KLAMM_ARCHIVES=$PWD/dist .venv/bin/python -m pytest --soak compat/features/packages --ignore compat/features/packages/test_archives.py
       - uses: actions/upload-artifact@v4
@@ -75,7 +75,7 @@ jobs:
           MAVEN_USER: ${{ secrets.MAVEN_USER }}
           MAVEN_PASSWORD: ${{ secrets.MAVEN_PASSWORD }}
         run: >-
-          mvn -B -f clients/jvm -Prelease -DskipTests org.apache.maven.plugins:maven-source-plugin:3.3.1:jar-no-fork deploy
+          mvn -B --strict-checksums -f clients/jvm -Prelease -DskipTests org.apache.maven.plugins:maven-source-plugin:3.3.1:jar-no-fork deploy
           -DaltDeploymentRepository="releases::$MAVEN_URL"
       - if: inputs.archives
         env:

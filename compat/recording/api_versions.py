@@ -32,6 +32,7 @@ def _jar(release: str) -> Path:
             kafka_jars.program("mvn"),
             "-B",
             "-q",
+            "--strict-checksums",
             "dependency:copy",
             artifact,
             f"-DoutputDirectory={jar.parent}",

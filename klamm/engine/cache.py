@@ -82,7 +82,8 @@ def _resolve(pom: bytes, place: Path, digest: str) -> None:
         try:
             done = subprocess.run(
                 # -U: a release that was not out an hour ago is looked for again.
-                [maven, "-B", "-q", "-U", "-f", str(file), *goals,
+                # By default Maven only warns of a wrong checksum.
+                [maven, "-B", "-q", "-U", "--strict-checksums", "-f", str(file), *goals,
                  f"-DoutputDirectory={fresh}", "-DincludeScope=runtime"],
                 stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=_MAVEN_TIMEOUT_S, check=False,
             )  # fmt: skip

@@ -129,7 +129,7 @@ def _streams_jar(version: str) -> Path:
     jar = place / f"kafka-streams-{version}.jar"
     if not jar.exists():
         done = subprocess.run(
-            [program("mvn"), "-B", "-q", "-U", "dependency:copy", f"-DoutputDirectory={place}",
+            [program("mvn"), "-B", "-q", "-U", "--strict-checksums", "dependency:copy", f"-DoutputDirectory={place}",
              f"-Dartifact=org.apache.kafka:kafka-streams:{version}"],
             stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=_TIMEOUT_S, check=False,
         )  # fmt: skip
