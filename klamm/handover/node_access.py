@@ -70,7 +70,7 @@ def _of_preset(shown: Mapping[str, str], needs_super_users: bool, design: Design
         return {}
     protocol, mechanism = next(iter(addresses_in(shown[LISTENERS]))), shown.get("sasl.enabled.mechanisms", "")
     has_login = protocol.startswith("SASL_") and mechanism in MECHANISMS.values()
-    user = f"User:{USER}" if has_login or shown.get("ssl.client.auth") == "required" else ANONYMOUS
+    user = f"User:{USER}" if has_login or shown.get("ssl.client.auth", "").lower() == "required" else ANONYMOUS
     if needs_super_users or mechanism == "PLAIN":
         design.note(
             f"the users are those of --secure, with {user} as the super user: if klamm was started with another "

@@ -21,6 +21,7 @@ from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest
 from klamm.launch.ports import is_free
 from klamm.metadata import features
 from klamm.server.config.local_cluster import AUTO_JOIN
+from klamm.server.config.values import is_true
 from klamm.system.amounts import size_text
 from klamm.system.trees import disk_space
 
@@ -99,7 +100,7 @@ def _old_nodes(
 ) -> Iterator[str]:
     if early := [node_id for node_id in versions if versions[node_id][apis.ALTER_PARTITION_REASSIGNMENTS][1] < 1]:
         yield f"a hand-over needs the requests of Kafka {_FIRST_RELEASE}, and they are missing on {nodes_text(early)}"
-    if joining := [node_id for node_id, each in settings.items() if each.get(AUTO_JOIN) == "true"]:
+    if joining := [node_id for node_id, each in settings.items() if is_true(each.get(AUTO_JOIN))]:
         yield f"{AUTO_JOIN} is on for {nodes_text(joining)}, which would vote again after the removal: switch it off"
     if not plan.is_resumed and (offline := [f"{one.topic}-{one.index}" for one in plan.state.offline]):
         yield f"no leader can send the records of {_some(offline)}: see `klamm cluster status`"
@@ -136,7 +137,7 @@ def _replicas(plan: Plan, wishes: Wishes, settings: Mapping[str, Mapping[str, st
         )
     if strict := [name for name, count in fewer.items() if int(settings.get(name, {}).get(_MIN_IN_SYNC) or 1) > count]:
         yield f"{_some(strict)} would have fewer replicas than {_MIN_IN_SYNC}: lower that setting with kafka-configs"
-    if wishes.engine == KLAMM and (tiered := [name for name, each in settings.items() if each.get(_TIERED) == "true"]):
+    if wishes.engine == KLAMM and (tiered := [name for name, each in settings.items() if is_true(each.get(_TIERED))]):
         yield f"klamm has no tiered storage, and could not read the older records of {_some(tiered)}"
 
 

@@ -33,6 +33,7 @@ from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.local_cluster import AUTO_JOIN, CONTROLLER_ID_FIRST
 from klamm.server.config.profiles import CONTROLLER
 from klamm.server.config.properties import Property, escape_value
+from klamm.server.config.values import is_true
 from klamm.server.formatting import format_directories, parse_initial_controllers
 from klamm.system import real_time
 from klamm.system.paths import absolute
@@ -131,7 +132,7 @@ class ClusterDirectory:
         if (voter := self.voters.voter(node_id)) is not None:
             return self._is_own(voter) and not self._is_intact(voter)
         # It removes the former voter before it adds itself, and the last start may have ended in between.
-        return node_id in self._nodes and self._nodes[node_id].settings.get(AUTO_JOIN) == "true"
+        return node_id in self._nodes and is_true(self._nodes[node_id].settings.get(AUTO_JOIN))
 
     def check(self, ids: Collection[int], controllers: Collection[int], cluster_id: str | None) -> None:
         """Raises StorageError unless the nodes `ids` can start here without damage or loss."""

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from klamm.launch import directories
+from klamm.launch.directories import ClusterDirectory
 from klamm.launch.plan import plan_cluster
 from klamm.launch.ports import Ports, is_free
 from klamm.launch.spec import ClusterSpec
@@ -141,6 +142,15 @@ def test_most_voters_must_have_their_data(tmp_path, wiped):
         shutil.rmtree(tmp_path / name)
     assert_refused(tmp_path, "cannot elect a leader: of its voters 1, 2, 3, node ., . has lost its data", 3)
     assert_refused(tmp_path, "cannot elect a leader|includes node 3", 2)
+
+
+def test_auto_join_is_read_as_the_node_reads_it(tmp_path):
+    prepare(tmp_path, 3)
+    prepare(tmp_path, 4)
+    assert not ClusterDirectory(str(tmp_path)).replaces_voter(4)
+    with open(tmp_path / "node-4/server.properties", "a") as file:
+        file.write(f"{AUTO_JOIN}=True \n")
+    assert ClusterDirectory(str(tmp_path)).replaces_voter(4)
 
 
 def test_a_wiped_voter_that_never_joined_again_does_not_count(tmp_path):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from klamm.server.config.values import ConfigError
+from klamm.server.config.values import ConfigError, is_true
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ def authorizer_settings(texts: Mapping[str, str]) -> AuthorizerSettings | None:
 
 def is_open_by_default(texts: Mapping[str, str]) -> bool:
     """Whether everyone may use what no ACL is about. Any authorizer can then be replaced by the standard one."""
-    return texts.get(OPEN_BY_DEFAULT, "").strip().lower() == "true"
+    return is_true(texts.get(OPEN_BY_DEFAULT))
 
 
 def unused(texts: Mapping[str, str]) -> str | None:
