@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import re
 import socket
 from collections.abc import Callable, Sequence
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
     from klamm.engine.plan import KafkaPlan
     from klamm.kproto.message_summary import TopicNames
     from klamm.runtime.clock import Clock
+
+log = logging.getLogger(__name__)
 
 R = TypeVar("R")
 
@@ -118,8 +121,12 @@ class KafkaNode:
             await self.front.proxy.start()
 
     async def _watch(self, process: _Process) -> None:
-        while not await asyncio.to_thread(lambda: process.has_died):
-            await asyncio.sleep(_WATCH_S)
+        try:
+            while not await asyncio.to_thread(lambda: process.has_died):
+                await asyncio.sleep(_WATCH_S)
+            log.error("%s has exited unexpectedly; see %s", process.name, process.log_file)
+        except Exception:
+            log.exception("cannot watch %s any longer: killing it", process.name)
         self._watching = None
         await self.kill()
 

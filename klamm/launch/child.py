@@ -12,19 +12,24 @@ import asyncio
 import contextlib
 import itertools
 import json
+import logging
 import sys
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final
 
-from klamm.launch.logs import configure
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.launch.logs import configure, log_failure
 from klamm.launch.node import NodeInProcess, Serving, not_running, result_unless_ended
 from klamm.launch.plan import ClusterPlan, NodePlan
 from klamm.launch.runner import NodeEnded, Runner, run_main, serve
 from klamm.launch.spec import ClusterSpec
 from klamm.server.config.properties import Property
 from klamm.system import processes
+
+log = logging.getLogger("klamm.launch.child")  # in the child, __name__ is "__main__"
 
 ARGUMENTS: Final = ("-P", "-m", "klamm.launch.child")
 """-P: a module in the user's folder must not replace one of Python's."""
@@ -112,7 +117,11 @@ class NodeProcess:
         message = json.loads(line)
         if message["event"] == "result":
             if (waiting := self._calls.get(message["number"])) is not None and not waiting.done():
-                waiting.set_result(_unpickled(message["value"]))
+                try:
+                    waiting.set_result(_unpickled(message["value"]))
+                except Exception as error:
+                    log.exception("cannot read a result from %s", self.name)
+                    waiting.set_result(RuntimeError(f"cannot read the result from {self.name}: {error!r}"))
             return
         self.is_handed_over |= message["event"] == "handed-over"
         if message["event"] == "serving":
@@ -145,6 +154,17 @@ def _unpickled(text: str | bytes) -> Any:
     return pickle.loads(b64decode(text))  # safe: the pipes have only data from this module
 
 
+def _outcome(call: asyncio.Future[Any]) -> str:
+    """Pickle the result or the exception of a finished call. The parent waits for it, so this always returns one."""
+    if call.cancelled():
+        return _pickled(KafkaError(errors.BROKER_NOT_AVAILABLE, "the node is stopping"))
+    try:
+        return _pickled(call.exception() or call.result())
+    except Exception as error:
+        log.exception("cannot send the result of a control")
+        return _pickled(RuntimeError(f"the node cannot send its result: {call.exception() or error!r}"))
+
+
 async def main() -> int:
     """The child. Returns its exit status."""
     output = processes.take_standard_output()
@@ -159,15 +179,21 @@ async def main() -> int:
         # Nothing is awaited: a stop must not wait for a quorum that is gone.
         while (line := await lines.get()) != b"stop":
             if line == b"leave":
-                asyncio.ensure_future(node.leave()).add_done_callback(lambda _: respond("left"))
+                asyncio.ensure_future(node.leave()).add_done_callback(left)
             else:
                 number, function, arguments = _unpickled(line.removeprefix(b"call "))
                 asyncio.ensure_future(node.call(function, arguments)).add_done_callback(partial(called, number))
+
+    def commands_ended(task: asyncio.Future[None]) -> None:
+        log_failure(task, "cannot read a command from the parent process: stopping")
         stopping.set()
 
+    def left(task: asyncio.Future[None]) -> None:
+        log_failure(task, "handing over the partitions failed")
+        respond("left")
+
     def called(number: int, call: asyncio.Future[Any]) -> None:
-        if not call.cancelled():
-            respond("result", number=number, value=_pickled(call.exception() or call.result()))
+        respond("result", number=number, value=_outcome(call))
 
     def serving() -> None:
         respond("serving", serving=node.serving._asdict())
@@ -175,7 +201,7 @@ async def main() -> int:
 
     processes.on_stop(stopping.set)
     processes.on_user_signal(lambda: None)  # meant for the parent, which restarts the nodes
-    processes.watch_parent(lines.put_nowait, lambda: lines.put_nowait(b"stop"))
+    processes.watch_parent(lines.put_nowait, lambda: lines.put_nowait(b"stop"), line_bytes_max=None)
     if (first := await lines.get()) == b"stop":
         return 0
     message = json.loads(first)
@@ -185,9 +211,10 @@ async def main() -> int:
         plan = plan._replace(properties=[Property(*entry) for entry in plan.properties])
     node = NodeInProcess(plan)
     commands = asyncio.ensure_future(follow_commands())
+    commands.add_done_callback(commands_ended)
     try:
         runner = Runner(ClusterPlan(ClusterSpec(), [plan]), [node])
-        return await serve(runner, stopping, serving)
+        return await serve(runner, stopping, serving) or int(commands.done() and commands.exception() is not None)
     finally:
         commands.cancel()
         with contextlib.suppress(OSError):

@@ -7,10 +7,12 @@ import errno
 import logging
 import os
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.launch.logs import log_failure
 from klamm.log.disk.disk import Disk, RealDisk
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.features import KRAFT_VERSION
@@ -202,7 +204,12 @@ class NodeInProcess:
                 self._ending = asyncio.ensure_future(node.stop(awaits_successor=not self._stops_with_others))
             else:
                 self._ending = asyncio.ensure_future(node.halt())
-            self._ending.add_done_callback(lambda _: self.ended.set_result(failure))
+            self._ending.add_done_callback(partial(self._on_ended, failure))
+
+    def _on_ended(self, failure: str, ending: asyncio.Future[None]) -> None:
+        message = f"node {self.serving.node_id} did not stop cleanly"
+        error = log_failure(ending, message)
+        self.ended.set_result(failure or ("" if error is None else f"{message}: {error!r}"))
 
 
 def not_running(node: NodeRunner) -> KafkaError:

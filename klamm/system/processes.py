@@ -24,7 +24,7 @@ log = logging.getLogger(__name__)
 STANDARD_INPUT: Final = 0
 STOPPED_BEFORE_ITS_HANDLER: Final = -signal.SIGTERM
 """The exit status of a process that was asked to stop before it had called `on_stop`."""
-_LINE_BYTES_MAX: Final = 1 << 24
+_COMMAND_BYTES_MAX: Final = 1 << 16
 
 
 # -- this process --
@@ -56,19 +56,40 @@ def has_parent_pipe() -> bool:
 
 
 def watch_parent(
-    on_line: Callable[[bytes], None], on_closed: Callable[[], None], descriptor: int = STANDARD_INPUT
+    on_line: Callable[[bytes], None],
+    on_closed: Callable[[], None],
+    descriptor: int = STANDARD_INPUT,
+    *,
+    line_bytes_max: int | None = _COMMAND_BYTES_MAX,
 ) -> None:
-    """Pass on each line of the parent's pipe, and at last its end, in the running event loop."""
-    rest = b""
+    """Pass on each line of the parent's pipe, and at last its end, in the running event loop.
+
+    A line longer than `line_bytes_max` is dropped whole, with a warning. None means no limit.
+    """
+    pieces: list[bytes] = []
+    size = 0
+
+    def add(piece: bytes) -> bool:
+        nonlocal size
+        size += len(piece)
+        if is_kept := line_bytes_max is None or size <= line_bytes_max:
+            pieces.append(piece)
+        return is_kept
 
     def on_data(data: bytes) -> None:
-        nonlocal rest
+        nonlocal size
         if not data:
             log.info("the program that started klamm has ended or closed its pipe: stopping")
             on_closed()
-        *lines, rest = (rest[-_LINE_BYTES_MAX:] + data).split(b"\n")
-        for line in lines:
-            on_line(line.strip())
+        *ends, rest = data.split(b"\n")
+        for end in ends:
+            if add(end):
+                on_line(b"".join(pieces).strip())
+            else:
+                log.warning("ignoring a line of %d bytes from the program that started klamm", size)
+            pieces.clear()
+            size = 0
+        add(rest)
 
     SYSTEM.watch_pipe(asyncio.get_running_loop(), descriptor, on_data)
 

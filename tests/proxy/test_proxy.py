@@ -332,3 +332,15 @@ def test_the_answer_is_the_servers_but_for_addresses(proxied: Starting, cluster:
             assert told.brokers[0].port == running.proxy.port
             told.brokers[0].port = there.brokers[0].port
             assert told == there
+
+
+def test_an_unexpected_error_closes_the_connection_and_is_shown(proxied, monkeypatch):
+    async def connect(*arguments):
+        raise ZeroDivisionError
+
+    running = proxied()
+    monkeypatch.setattr(TcpNetwork, "connect", connect)
+    host, _, port = running.address.rpartition(":")
+    with socket.create_connection((host, int(port)), timeout=30) as client:
+        assert client.recv(1) == b""
+    assert "ZeroDivisionError" in "".join(running.shown)
