@@ -199,6 +199,7 @@ def _add_process_arguments(parser: argparse.ArgumentParser) -> None:
         choices=("debug", "info", "warning", "error"),
         help="minimum level of log messages (default: info)",
     )
+    parser.add_argument("--as-kafka-server-start", action="store_true", help=argparse.SUPPRESS)
     # A cluster that klamm 0.1 runs restarts its nodes with these, also after an upgrade.
     parser.add_argument("--end-with", type=int, help=argparse.SUPPRESS)
     parser.add_argument("--registry-nodes", default="", help=argparse.SUPPRESS)
@@ -271,7 +272,10 @@ async def _run_node(args: argparse.Namespace, spec: ClusterSpec) -> int:
         processes.on_user_signal(lambda: spawn(leave(), "leave the cluster", lambda _: stopping.set()))
 
     async def leave() -> None:
-        await node.leave()
+        try:
+            await node.leave()
+        except Exception:
+            log.exception("handing over the partitions failed")
         with contextlib.suppress(FileNotFoundError):
             os.remove(args.ready_file)  # so the parent knows
 
@@ -307,6 +311,10 @@ def _announce(args: argparse.Namespace, runner: Runner, ready: Mapping[str, Any]
         from klamm.cli.ready_file import write_ready
 
         write_ready(args.ready_file, ready)
+    if args.as_kafka_server_start:
+        from klamm.cli.kafka_tools.server_start import print_started
+
+        print_started(ready["nodes"][0]["id"])
 
 
 def describe_clients(preset: Preset, bootstrap: str, spec: ClusterSpec) -> str:

@@ -190,3 +190,16 @@ def test_server_start_takes_only_what_it_supports(tmp_path: Path, capsys: pytest
         assert run_tool("kafka-server-start", refused) == 1
     assert run_tool("kafka-server-start", [str(tmp_path / "missing.properties")]) == 1
     assert "No such file" in capsys.readouterr().err.splitlines()[-1]
+
+
+def test_server_start_prints_the_line_that_scripts_wait_for(tmp_path):
+    port, file = free_port(), tmp_path / "server.properties"
+    file.write_text(f"node.id=7\nlisteners=PLAINTEXT://127.0.0.1:{port}\nlog.dirs={tmp_path}/data\n")
+    command = [sys.executable, "-m", "klamm", "kafka-server-start", file]
+    with open(tmp_path / "out", "wb") as out, subprocess.Popen(command, stdout=out) as server:
+        try:
+            line = "[KafkaRaftServer nodeId=7] Kafka Server started (kafka.server.KafkaRaftServer)"
+            wait_until(lambda: line in (tmp_path / "out").read_text(), "Kafka's line")
+            socket.create_connection(("127.0.0.1", port)).close()
+        finally:
+            server.kill()

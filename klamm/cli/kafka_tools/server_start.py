@@ -21,4 +21,15 @@ def run(name: str, arguments: Sequence[str]) -> int:
     if any(word != "--override" for word in rest[::2]) or len(rest) % 2:
         print(_USAGE.format(name), file=sys.stderr)
         return 1
-    return main(["start", "--config", settings, *rest])
+    return main(["start", "--config", settings, *rest, "--as-kafka-server-start"])
+
+
+def print_started(node_id: int) -> None:
+    """Print the lines of Kafka's log that start scripts and testcontainers wait for."""
+    print(
+        f"[BrokerLifecycleManager id={node_id}] The broker has been unfenced. Transitioning from RECOVERY to RUNNING.",
+        f"[KafkaServer id={node_id}] started (kafka.server.KafkaServer)",
+        f"[KafkaRaftServer nodeId={node_id}] Kafka Server started (kafka.server.KafkaRaftServer)",
+        sep="\n",
+        flush=True,
+    )
