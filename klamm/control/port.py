@@ -22,9 +22,11 @@ from klamm.http.message import Handler, Request, Response, pipeline
 from klamm.http.other_sites import Sites
 from klamm.http.server import HttpServer
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.request import ANONYMOUS
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import MS_PER_TURN, Work, waited
 from klamm.server.config.addresses import Address, address_text
+from klamm.server.config.authorizer_settings import authorizer_settings
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listener_settings import ListenerSettings
 from klamm.server.http_services import HttpService, asks_users, http_listener
@@ -183,7 +185,10 @@ def _not_allowed(message: str, allowed: str) -> Response:
 
 
 def _is_protected(config: BrokerConfig) -> bool:
-    return asks_users(config, http_listener(config)) or bool(config.get("authorizer.class.name"))
+    """Return whether the port refuses a client without a name. `--secure acl` alone makes that one a super user."""
+    rules = authorizer_settings(config.static)
+    refuses_anonymous = rules is not None and ANONYMOUS not in rules.super_users and not rules.allows_without_rules
+    return refuses_anonymous or asks_users(config, http_listener(config))
 
 
 def _tls_of(config: BrokerConfig, clock: Clock) -> TlsContext | None:

@@ -95,11 +95,11 @@ def preset(kinds: Collection[str], folder: Path, host: str, port: int) -> Preset
             "ssl.keystore.location": str(files.server),
             "ssl.truststore.type": "PEM",
             "ssl.truststore.location": str(files.authority),
-            "ssl.client.auth": "required" if CLIENT_TLS in kinds else "none",
             "ssl.principal.mapping.rules": "RULE:^.*CN=([^,]*).*$/$1/,DEFAULT",
         }
-        if login is not None:  # with SASL, only the setting of the listener counts
-            settings[f"listener.name.{protocol.lower()}.ssl.client.auth"] = settings.pop("ssl.client.auth")
+        # Without mtls, the user's own ssl.client.auth applies. With SASL, only the listener's setting counts.
+        if CLIENT_TLS in kinds:
+            settings[f"listener.name.{protocol.lower()}.ssl.client.auth" if login else "ssl.client.auth"] = "required"
     if login is not None:
         settings |= {"sasl.enabled.mechanisms": MECHANISMS[login], **login_settings(protocol, MECHANISMS[login])}
     if login == OAUTH:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import re
 import ssl
 from pathlib import Path
+from types import SimpleNamespace
 
 import javaproperties
 import pytest
@@ -16,6 +18,7 @@ from cryptography import x509
 from klamm.cli.start import describe_clients
 from klamm.client.sasl_login import SaslLogin
 from klamm.client.wire_client import WireClient
+from klamm.control.port import ControlPort
 from klamm.kproto.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
     AlterUserScramCredentialsResponse,
@@ -24,11 +27,16 @@ from klamm.kproto.messages.describe_user_scram_credentials import (
     DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse,
 )
+from klamm.launch.plan import plan_cluster
+from klamm.launch.ports import Ports
 from klamm.launch.spec import ClusterSpec
 from klamm.metadata.scram_keys import salted_password
 from klamm.presets.certificates import Files, certificates
 from klamm.presets.preset import parse_kinds, preset
 from klamm.presets.snippets import snippets
+from klamm.runtime.clock import SystemClock
+from klamm.runtime.network import TcpNetwork
+from klamm.server.config.addresses import Address
 from klamm.server.config.values import ConfigError
 from klamm.testing import Cluster
 from tests.cli.test_start_command import run_here, started
@@ -213,3 +221,35 @@ def test_acls_without_users_cause_a_warning(caplog, tmp_path, kinds, is_warned):
 
 def test_a_directory_without_kinds_causes_a_warning():
     assert "--secure-dir is ignored" in run_here("start", "--secure-dir", "certs", "--port", "-1").stderr
+
+
+@pytest.mark.parametrize("brokers", [None, 2])
+@pytest.mark.parametrize(
+    ("kinds", "listener", "applied", "is_warned"),
+    [
+        ("tls", "SSL", "required", False),
+        ("tls,plain", "SASL_SSL", "none", True),
+        ("mtls,plain", "SASL_SSL", "required", False),
+    ],
+)
+def test_required_certificates_are_not_dropped_silently(tmp_path, brokers, kinds, listener, applied, is_warned):
+    spec = ClusterSpec(brokers, memory=True, port=0, secure=kinds, secure_dir=str(tmp_path))
+    ports = Ports()
+    config = plan_cluster(spec, {"KAFKA_SSL_CLIENT_AUTH": "required"}, ports).nodes[0].config()
+    ports.release()
+    assert config.of_listener(listener).get("ssl.client.auth") == applied
+    assert any("ssl.client.auth does not apply" in warning for warning in config.warnings) is is_warned
+
+
+@pytest.mark.parametrize(("kinds", "is_warned"), [("acl", True), ("tls,acl", True), ("plain,acl", False)])
+async def test_a_control_port_that_anyone_can_use_causes_a_warning(tmp_path, caplog, kinds, is_warned):
+    class Unbound(TcpNetwork):
+        async def listen(self, factory, host, *more, **named):
+            return await super().listen(factory, "127.0.0.1", *more, **named)
+
+    spec = ClusterSpec(memory=True, port=0, secure=kinds, secure_dir=str(tmp_path))
+    cluster = SimpleNamespace(clock=SystemClock(asyncio.get_running_loop()))
+    port = ControlPort(cluster, Unbound(), plan_cluster(spec, {}).nodes[0].config())
+    await port.open(Address("0.0.0.0", 0))
+    await port.close()
+    assert ("anyone who reaches port" in caplog.text) is is_warned
