@@ -1,6 +1,7 @@
 """Checks changes of the TLS and SASL settings of a running broker, before it forwards them to the controller.
 
-An open listener takes new stores, with Kafka's checks. Its other settings cannot change, so such a change is refused.
+An open listener takes new stores, with Kafka's checks. Its other settings cannot change. Kafka accepts such a change
+and ignores it; klamm refuses it, unless the setting has no effect in klamm anyway.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ import logging
 import ssl
 from typing import TYPE_CHECKING, Final
 
+from klamm.server.config.definitions import BROKER
 from klamm.server.config.listener_settings import (
     STORE_KEYS,
     ListenerSettings,
@@ -16,6 +18,8 @@ from klamm.server.config.listener_settings import (
     security_key,
 )
 from klamm.server.config.listeners import PLAINTEXT, PROTOCOL_MAP
+from klamm.server.config.manual.lookup import rows
+from klamm.server.config.manual.row import NO_EFFECT
 from klamm.server.config.values import ConfigError
 from klamm.server.security.guarded_listener import Guard
 from klamm.server.security.tls.context import Stores, store_values
@@ -66,7 +70,7 @@ def _check_fixed(used: ListenerSettings, new: ListenerSettings, differing: list[
     """Refuse new values that the listener would not apply."""
     for name in differing:
         key = security_key(name)
-        if key is None or key.startswith(STORE_KEYS):
+        if key is None or key.startswith(STORE_KEYS) or rows(BROKER)[key].state == NO_EFFECT:
             continue
         if key.startswith("ssl.") and not used.protocol.endswith("SSL"):
             continue

@@ -18,6 +18,7 @@ from klamm.kproto.errors import INVALID_REQUEST
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.launch.spec import ClusterSpec
 from klamm.log.disk.memory_disk import MemoryDisk
+from klamm.server.security.node_secret import jaas_config
 from tests.served_node import started_node
 
 KEY_STORE, TRUST_STORE = "listener.name.t.ssl.keystore.location", "listener.name.t.ssl.truststore.location"
@@ -107,6 +108,22 @@ async def test_changes_that_cannot_be_applied_are_refused(credentials):
         assert await broker.names(APP, STRANGER) == ["CN=app,O=Good", REFUSED]
     async with running(credentials, {"ssl.truststore.location": ""}) as broker:
         assert "opened without one" in (await broker.alter({TRUST_STORE: folder / "ca.crt"}))[1]
+
+
+async def test_settings_without_effect_can_change_on_an_open_listener(credentials):
+    settings = {
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,T:SASL_SSL",
+        "sasl.enabled.mechanisms": "PLAIN",
+        "listener.name.t.plain.sasl.jaas.config": jaas_config("PLAIN", {"user_a": "b"}),
+    }
+    async with running(credentials, settings) as broker:
+        for name, value in {
+            "sasl.kerberos.min.time.before.relogin": "58000",
+            "listener.name.t.sasl.login.refresh.window.factor": "0.7",
+            "ssl.secure.random.implementation": "SHA1PRNG",
+        }.items():
+            assert await broker.alter({name: value}) == (0, "")
+        assert (await broker.alter({"sasl.enabled.mechanisms": "SCRAM-SHA-256"}))[0] == INVALID_REQUEST
 
 
 async def test_a_change_in_a_form_that_kafka_ignores_has_a_warning(credentials, caplog):
