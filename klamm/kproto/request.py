@@ -53,7 +53,7 @@ def located(reached: ReachedAddress | None, node_id: int, host: str, port: int) 
 class LongPoll:
     """Lets a request that waits for news give way to the next one of its connection. Each connection has its own."""
 
-    __slots__ = ("end", "is_followed", "is_java", "last_heartbeat")
+    __slots__ = ("end", "is_followed", "is_java", "is_kafka_python", "last_heartbeat")
 
     def __init__(self) -> None:
         self.end: Callable[[], None] | None = None
@@ -62,6 +62,7 @@ class LongPoll:
         """The next request has arrived, or the end of the connection: no wait begins."""
         self.is_java = False
         """Whether the client is Kafka's own."""
+        self.is_kafka_python = False
         self.last_heartbeat: Any = None
         """For the group coordinator."""
 

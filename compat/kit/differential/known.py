@@ -592,6 +592,26 @@ KNOWN: Sequence[Known] = (
         test="tests/server/test_no_waits.py",
         is_lenient=True,
     ),
+    Known(
+        52,
+        "A new group of kafka-python waits 150 ms",
+        "If the first member of an empty classic group is kafka-python, the initial rebalance delay is at least 150 "
+        "ms. kafka-python joins before it has the metadata of its topics. Without a delay it assigns nothing and "
+        "joins again, and version 3.0 then sometimes never reads a record. Kafka's default delay of 3 s prevents "
+        "that, too. Other clients do not wait.",
+        test="tests/server/test_first_rebalance.py",
+        is_lenient=True,
+    ),
+    Known(
+        53,
+        "A change of TLS or SASL settings that an open listener would ignore",
+        "An open listener only applies new key stores and trust stores. Kafka accepts new values of its other "
+        "settings, such as `sasl.enabled.mechanisms`, and goes on with the old ones. klamm refuses them with "
+        "INVALID_REQUEST, so that nobody relies on a protection that is not in effect. It accepts settings that have "
+        "no effect in klamm, such as `sasl.kerberos.min.time.before.relogin`.",
+        test="tests/server/security/test_listener_changes.py",
+        hides="No: klamm refuses more than Kafka.",
+    ),
 )
 
 

@@ -209,6 +209,7 @@ class Dispatcher:
             connection.greeting = version, bytes(frame[body_at : body_at + GREETING_BYTES_MAX])
             if connection.long_poll is not None:
                 connection.long_poll.is_java = b"apache-kafka-java" in connection.greeting[1]
+                connection.long_poll.is_kafka_python = connection.greeting[1].startswith(b"kafka-python", 1)
         count = self._broker.request_counts.of(key, version, client_id)
         header = connection.known_headers[key] = KnownHeader(route, context, count, bytes(frame[8:body_at]), body_at)
         if key == apis.FETCH and native.IS_ON:

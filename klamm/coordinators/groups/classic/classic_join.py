@@ -37,6 +37,13 @@ JoinDecision = Decision[JoinGroupResponse, Entry]
 
 _MEMBER_ID_REQUIRED_SINCE: Final = 4  # KIP-394
 _SKIP_ASSIGNMENT_SINCE: Final = 9  # KIP-814
+_KAFKA_PYTHON_DELAY_MS: Final = 150
+"""The minimum initial delay for a group whose first member is kafka-python, with `klamm.lenient`.
+
+kafka-python joins before it has the metadata of its topics, which it requests up to 100 ms later (`retry_backoff_ms`).
+Elected earlier, it assigns nothing and joins again; if a poll times out during that second join, version 3.0 never
+reads a record. Kafka's default delay of 3 s hides this.
+"""
 
 
 def protocols_of(request: JoinGroupRequest) -> Protocols:
@@ -167,6 +174,7 @@ class ClassicJoin:
             changes,
             group,
             f"new member {member_id}, instance {request.group_instance_id}; reason: {_reason(request)}",
+            _KAFKA_PYTHON_DELAY_MS if context.long_poll is not None and context.long_poll.is_kafka_python else 0,
         )
         return joining
 

@@ -64,15 +64,18 @@ class ClassicRebalance:
 
     # Rebalances
 
-    def prepare_or_complete(self, changes: Changes, group: ClassicGroup, reason: str) -> None:
+    def prepare_or_complete(self, changes: Changes, group: ClassicGroup, reason: str, delay_min_ms: int = 0) -> None:
         """A member has joined, left or changed: start a rebalance, or complete the join phase if all have joined."""
         if group.can_rebalance:
-            self.prepare(changes, group, reason)
+            self.prepare(changes, group, reason, delay_min_ms)
         else:
             self.maybe_complete_join(changes, group)
 
-    def prepare(self, changes: Changes, group: ClassicGroup, reason: str) -> None:
-        """Start the join phase. It is prolonged for a group that was empty, so that its first members join together."""
+    def prepare(self, changes: Changes, group: ClassicGroup, reason: str, delay_min_ms: int = 0) -> None:
+        """Start the join phase. It is prolonged for a group that was empty, so that its first members join together.
+
+        `delay_min_ms` is a lower bound for that initial delay.
+        """
         self._note(group, "rebalance", reason)
         if group.state is COMPLETING_REBALANCE:
             self.reset_assignments(group)
@@ -83,7 +86,7 @@ class ClassicRebalance:
         group.transition(PREPARING_REBALANCE, self._clock.time_ms())
         log.info("group %s: preparing a rebalance in generation %d: %s", group.group_id, group.generation_id, reason)
         if initial:
-            delay_ms = self._settings.initial_rebalance_delay_ms
+            delay_ms = max(self._settings.initial_rebalance_delay_ms, delay_min_ms)
             remaining_ms = max(group.rebalance_timeout_ms - delay_ms, 0)
             self._set_initial_timer(changes, group, delay_ms, remaining_ms)
         elif group.has_all_joined:
