@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import itertools
-import socket
 import zlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cache
@@ -29,6 +28,7 @@ from klamm.server.config.listeners import ADVERTISED, ANY_HOST, CONTROLLER_NAMES
 from klamm.server.config.profiles import DEFAULT_HOST, DEFAULT_PORT
 from klamm.server.config.unserved import UnservedError
 from klamm.server.config.values import ConfigError, split_list
+from klamm.system.machine_name import machine_name
 from klamm.system.tcp import LOOPBACK_HOSTS
 
 __all__ = [
@@ -136,7 +136,7 @@ def _roles(brokers: int, controllers: int, has_separate: bool, first_id: int, wi
 def _hosts(broker: NodeState, count: int, wishes: Wishes) -> list[str]:
     """By default this machine, by the name that the old broker has if it runs here."""
     host = broker.address.rpartition(":")[0].strip("[]")
-    hosts = wishes.hosts or [host if _is_here(host) else socket.getfqdn()]
+    hosts = wishes.hosts or [host if _is_here(host) else machine_name()]
     return list(itertools.islice(itertools.cycle(hosts), count))
 
 

@@ -37,7 +37,7 @@ from klamm.server.broker_services import (
 from klamm.server.config.addresses import address_text
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.config_rules import ServerConfigRules
-from klamm.server.config.node_settings import controller_endpoints, is_standalone, metadata_settings
+from klamm.server.config.node_settings import controller_endpoints, is_standalone, metadata_settings, needs_machine_name
 from klamm.server.config.settings import Settings
 from klamm.server.log_directories import LogDirectories
 from klamm.server.lost_data import LostData
@@ -219,8 +219,10 @@ class Node:
         read_done = self.broker.replicas.read_done if self._is_broker else _nothing
         self._listeners = self.broker.listeners = NodeListeners(self.broker, self._network, read_done)
         self._services = self._new_services(self._listeners)
-        if self._is_controller and (ports := await self._open_for_controllers(with_fixed_ports=False)):
-            self.metadata.announce(controller_endpoints(config, ports))
+        if self._is_controller:
+            ports = await self._open_for_controllers(with_fixed_ports=False)
+            machine = await self._listeners.machine_name() if needs_machine_name(config) else ""
+            self.metadata.announce(controller_endpoints(config, ports, machine))
         lost = LostData(self.broker) if self._is_broker else None
         is_alone = self.metadata.is_alone  # then its log has the complete metadata
         if lost is not None and is_alone:

@@ -15,7 +15,7 @@ from klamm.metadata.raft.events import RaftSettings
 from klamm.metadata.raft.voters import Voter, VoterEndpoint
 from klamm.metadata.snapshots import SnapshotSettings
 from klamm.server.config.client_listener import advertised_host
-from klamm.server.config.listeners import SECURITY_PROTOCOLS
+from klamm.server.config.listeners import ANY_HOST, SECURITY_PROTOCOLS
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataImage
@@ -46,13 +46,29 @@ def has_other_machines(config: BrokerConfig) -> bool:
     return not hosts <= LOOPBACK
 
 
-def controller_endpoints(config: BrokerConfig, ports: Mapping[str, int] | None = None) -> tuple[Endpoint, ...]:
-    """The controller listeners to register. `ports`: those that the system has chosen for port 0, by listener name.
-    Listeners without a port yet are left out.
+def names_a_machine(config: BrokerConfig) -> bool:
+    """Return whether the settings name any controller, also this one, by an address that other machines could use."""
+    servers = [*config.quorum_voters.values(), *(server for server in config.quorum_bootstrap_servers if server.port)]
+    return not {server.host for server in servers} <= LOOPBACK
+
+
+def needs_machine_name(config: BrokerConfig) -> bool:
+    """Return whether a controller listener is on all interfaces, and no setting has a host to advertise for it."""
+    on_all = {endpoint.name for endpoint in config.listeners.controller if endpoint.host in ANY_HOST}
+    return any(e.name in on_all and e.host in ANY_HOST for e in config.listeners.advertised_controller)
+
+
+def controller_endpoints(
+    config: BrokerConfig, ports: Mapping[str, int] | None = None, machine: str = ""
+) -> tuple[Endpoint, ...]:
+    """Return the controller listeners to register, except those that have no port yet.
+
+    `ports` has the ports that the system has chosen for port 0, by listener name. `machine` is the host of listeners on
+    all interfaces; the default is localhost.
     """
-    bound = {endpoint.name: endpoint for endpoint in config.listeners.controller}
+    bound = {e.name: machine if e.host in ANY_HOST else e.host for e in config.listeners.controller}
     return tuple(
-        Endpoint(e.name, advertised_host(e.host, bound[e.name].host), port, SECURITY_PROTOCOLS[e.security_protocol])
+        Endpoint(e.name, advertised_host(e.host, bound[e.name]), port, SECURITY_PROTOCOLS[e.security_protocol])
         for e in config.listeners.advertised_controller
         if e.name in bound and (port := e.port or (ports or {}).get(e.name, 0))
     )

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import socket
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import apis
+from klamm.kproto.request import LOCALHOST
 from klamm.log.disk.disk import RealDisk
 from klamm.metadata.image.cluster import Endpoint
 from klamm.metadata.image.image import BROKER_RESOURCE
@@ -18,7 +18,7 @@ from klamm.server.config.addresses import address_text
 from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listeners import LISTENERS, PLAINTEXT, PROTOCOL_MAP, SECURITY_PROTOCOLS, parse_listeners
 from klamm.server.config.listeners import Endpoint as ConfiguredEndpoint
-from klamm.server.config.node_settings import has_other_machines
+from klamm.server.config.node_settings import has_other_machines, names_a_machine
 from klamm.server.config.values import ConfigError
 from klamm.server.network.address_hint import AddressHint
 from klamm.server.network.dispatch import Dispatcher
@@ -185,9 +185,8 @@ class NodeListeners:
             port = await listener.start(self._host_to_bind(endpoint), endpoint.port, is_serving=False)
             self._log_port(endpoint, port)
             registered = _registered(advertised.get(endpoint.name, endpoint), endpoint, port)
-            if configured.is_open_to_all(endpoint) and has_other_machines(self._broker.config):
-                name = self._broker.runtime.in_thread(socket.getfqdn, "names", may_hang=True)
-                registered = registered._replace(host=await name)
+            if configured.is_open_to_all(endpoint) and self._may_serve_other_machines():
+                registered = registered._replace(host=await self.machine_name())
                 if endpoint.name == configured.inter_broker:
                     log.info(
                         "other brokers reach this one at %s:%d; KAFKA_ADVERTISED_LISTENERS sets another address",
@@ -195,6 +194,21 @@ class NodeListeners:
                     )
             opened.append(registered)
         return opened
+
+    def _may_serve_other_machines(self) -> bool:
+        """A single node in a container stays localhost, where its host reaches the mapped port."""
+        config = self._broker.config
+        return has_other_machines(config) or (names_a_machine(config) and port_mapping_sources(RealDisk()) is None)
+
+    async def machine_name(self) -> str:
+        """Return the host to register for a listener on all interfaces.
+
+        A name that does not resolve is only used if the settings name other machines, which may know it.
+        """
+        from klamm.system.machine_name import machine_name, resolvable_machine_name
+
+        find = machine_name if has_other_machines(self._broker.config) else resolvable_machine_name
+        return await self._broker.runtime.in_thread(find, "names", may_hang=True) or LOCALHOST
 
     async def admit_clients(self) -> None:
         """Accept clients. Raises OSError."""

@@ -81,6 +81,33 @@ async def test_brokers_on_other_machines_get_the_name_of_this_one(monkeypatch: p
             assert node.metadata.image.cluster.brokers[1].listeners["PLAINTEXT"].host == registered
 
 
+@pytest.mark.parametrize(
+    ("canonical", "resolves", "expected"),
+    [("one.example.com", True, "one.example.com"), ("localhost", True, "one"), ("one", False, "localhost")],
+)
+async def test_a_first_controller_on_all_interfaces_registers_its_machine(monkeypatch, canonical, resolves, expected):
+    """Nodes that join later dial the voter's address, and replicate from the broker's."""
+    real = socket.getaddrinfo
+
+    def getaddrinfo(host, *more, **named):
+        if str(host).startswith("one") and not resolves:
+            raise socket.gaierror
+        return real("127.0.0.1" if str(host).startswith("one") else host, *more, **named)
+
+    monkeypatch.setattr("socket.getfqdn", lambda: canonical)
+    monkeypatch.setattr("socket.gethostname", lambda: "one")
+    monkeypatch.setattr("socket.getaddrinfo", getaddrinfo)
+    monkeypatch.setattr("klamm.server.network.node_listeners.port_mapping_sources", lambda disk: None)
+    port = free_port()
+    settings = {
+        "listeners": f"PLAINTEXT://:0,CONTROLLER://:{port}",
+        "controller.quorum.bootstrap.servers": f"one:{port}",
+    }
+    async with running(**settings) as node:
+        assert [endpoint.host for endpoint in node.metadata.log.raft.voters.endpoints(1)] == [expected]
+        assert node.metadata.image.cluster.brokers[1].listeners["PLAINTEXT"].host == expected
+
+
 async def test_an_ipv6_address_is_written_in_brackets() -> None:
     async with running(listeners="PLAINTEXT://[::1]:0") as node:
         assert node.bootstrap_servers.startswith("[::1]:")

@@ -1,0 +1,25 @@
+"""The name by which other machines know this one. Both functions can block while they ask a name server."""
+
+from __future__ import annotations
+
+import socket
+
+
+def machine_name() -> str:
+    """Return the canonical host name, as Kafka advertises it, but never a name of the loopback interface.
+
+    If /etc/hosts maps the host name to 127.0.0.1, the canonical name is localhost, which is useless to other machines.
+    """
+    name = socket.getfqdn()
+    is_useless = name.startswith(("localhost", "ip6-")) or name.endswith(".arpa")
+    return socket.gethostname() if is_useless else name
+
+
+def resolvable_machine_name() -> str | None:
+    """Return `machine_name()`, or None if not even this machine can resolve it, as on many laptops."""
+    name = machine_name()
+    try:
+        socket.getaddrinfo(name, None)
+    except (OSError, UnicodeError):
+        return None
+    return name
