@@ -4,6 +4,9 @@ That is the sign of a mapped port or of a host name that they cannot resolve. Re
 again and again, some with a new connection each time, while a working client continues with requests of other APIs.
 Health checks do not count: they ask less often, for all topics, or without ApiVersions. A client that gives up after
 one look-up, as those of Python do, looks like one.
+
+Clients behave alike while the leader of one of their partitions is dead. So nothing counts while a broker is fenced,
+and with several brokers the look-ups must outlast the time that the controller needs to fence one.
 """
 
 from __future__ import annotations
@@ -87,11 +90,16 @@ class AddressHint:
         """Count a look-up. Whether the client has looked up the address often enough, and for long enough."""
         if context.client_host in self._connected or len(self._connected) >= _HOSTS_MAX:
             return False
+        brokers = self._broker.metadata.image.cluster.brokers
+        if any(broker.fenced for broker in brokers.values()):
+            self._lookups.clear()
+            return False
+        fencing_ms = self._broker.config.int("broker.session.timeout.ms") if len(brokers) > 1 else 0
         key, now_ms = (context.client_host, context.client_id), self._broker.clock.monotonic_ms()
         before, first_ms = self._lookups.get(key, (0, now_ms))
-        if now_ms - first_ms > _WINDOW_MS:
+        if now_ms - first_ms > _WINDOW_MS + fencing_ms:
             before, first_ms = 0, now_ms
-        if before + points >= _POINTS and now_ms - first_ms >= _DURATION_MS:
+        if before + points >= _POINTS and now_ms - first_ms >= _DURATION_MS + fencing_ms:
             del self._lookups[key]
             return True
         if len(self._lookups) >= _CLIENTS_MAX:

@@ -12,18 +12,23 @@ from typing import NamedTuple
 import pytest
 
 from compat.harness.ports import free_port
+from klamm.kproto import apis
 from klamm.kproto.apis import APIS
 from klamm.kproto.catalog import message_class
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
+from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.runtime.clock import SystemClock
 from klamm.server.config.broker_config import BrokerConfig
+from klamm.server.network.address_hint import AddressHint
 from klamm.server.node import Node
 from klamm.testing.wire import WireClient
+from tests.server.config.quiet_world import run
+from tests.sim.sim_cluster import BROKER, COMBINED
 
 ADVERTISED = "localhost:29092"
 VERSIONS = ApiVersionsRequest(client_software_name="x", client_software_version="1")
@@ -149,3 +154,19 @@ async def test_an_address_that_other_clients_of_the_host_reach(
     await served.converse(0, 1, [VERSIONS, OFFSETS])
     await served.converse(1000, 25, [VERSIONS, TOPIC])
     assert hints(caplog) == []
+
+
+@pytest.mark.parametrize(("is_dead", "count"), [(False, 1), (True, 0)])
+def test_look_ups_because_of_a_dead_broker_cause_no_hint(caplog, is_dead, count):
+    async def story(world):
+        await world.create_topic("t", partitions=3, replicas=1)
+        if is_dead:
+            world.cluster.machines[3].kill()
+        hint = AddressHint(world.node().broker)
+        context = RequestContext(apis.METADATA, 12, "app", "10.0.0.9", "PLAINTEXT", 1)
+        for _ in range(40):
+            hint.found_topics(context, [world.image.topics.by_name["t"]])
+            await world.rest(500)
+
+    run(story, {"broker.session.timeout.ms": "9000"}, {1: COMBINED, 2: BROKER, 3: BROKER})
+    assert len(hints(caplog)) == count
