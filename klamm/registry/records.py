@@ -18,6 +18,8 @@ TOPIC: Final = "_schemas"
 _TENANT: Final = "default"
 _CURRENT_TEXT: Final = ("klamm.text", b"2")
 """A header of schemas that are not `is_former`. Confluent's registry ignores headers, and compaction keeps them."""
+_EXACT_ESCAPES: Final = ("klamm.text", b"3")
+"""A second header, for `has_exact_escapes`. Earlier releases look for the first one."""
 
 
 class RegistryRecord(NamedTuple):
@@ -27,10 +29,11 @@ class RegistryRecord(NamedTuple):
     value: Json | None
     timestamp_ms: int
     has_current_text: bool = False
+    has_exact_escapes: bool = False
 
     def encode(self, offset: int) -> Record:
         value = None if self.value is None else _encode(self.value)
-        headers = (_CURRENT_TEXT,) if self.has_current_text else ()
+        headers = (_CURRENT_TEXT,) * self.has_current_text + (_EXACT_ESCAPES,) * self.has_exact_escapes
         return Record(offset, self.timestamp_ms, _encode(self.key), value, headers)
 
 
@@ -40,7 +43,9 @@ def decode_record(record: Record) -> RegistryRecord:
     decoded_value = None if record.value is None else json.loads(record.value)
     if not isinstance(decoded_key, dict) or not isinstance(decoded_value, dict | None):
         raise ValueError("key and value must be JSON objects")
-    return RegistryRecord(decoded_key, decoded_value, record.timestamp, _CURRENT_TEXT in record.headers)
+    return RegistryRecord(
+        decoded_key, decoded_value, record.timestamp, _CURRENT_TEXT in record.headers, _EXACT_ESCAPES in record.headers
+    )
 
 
 def _encode(tree: Json) -> bytes:
@@ -53,7 +58,8 @@ def _encode(tree: Json) -> bytes:
 def schema_record(schema: StoredSchema) -> RegistryRecord:
     value = {"subject": schema.subject, "version": schema.version, "id": schema.id, **schema.content.to_json()}
     value["deleted"] = schema.is_deleted
-    return RegistryRecord(_schema_key(schema.subject, schema.version), value, schema.timestamp_ms, not schema.is_former)
+    key = _schema_key(schema.subject, schema.version)
+    return RegistryRecord(key, value, schema.timestamp_ms, not schema.is_former, schema.has_exact_escapes)
 
 
 def schema_tombstone(subject: str, version: int, now_ms: int) -> RegistryRecord:
@@ -107,7 +113,7 @@ def association_record(association: Json, now_ms: int, *, exists: bool = True) -
 # Records that were read
 
 
-def stored_schema(value: Json, timestamp_ms: int, *, is_former: bool) -> StoredSchema:
+def stored_schema(value: Json, timestamp_ms: int, *, is_former: bool, has_exact_escapes: bool) -> StoredSchema:
     """The schema of a value, which may be from an older release. Raises KeyError, TypeError, ValueError."""
     references = tuple(
         Reference(str(row["name"]), str(row["subject"]), int(row["version"])) for row in value.get("references") or ()
@@ -121,7 +127,14 @@ def stored_schema(value: Json, timestamp_ms: int, *, is_former: bool) -> StoredS
     )
     subject, version = normal_subject(str(value["subject"])), int(value["version"])
     return StoredSchema(
-        subject, version, int(value["id"]), content, bool(value.get("deleted")), timestamp_ms, is_former
+        subject,
+        version,
+        int(value["id"]),
+        content,
+        bool(value.get("deleted")),
+        timestamp_ms,
+        is_former,
+        has_exact_escapes,
     )
 
 

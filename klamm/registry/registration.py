@@ -16,6 +16,7 @@ from klamm.registry.schema_parser import SchemaParser, check_kind, described
 from klamm.registry.scopes import IMPORT, check_mode, config_for, mode_for
 from klamm.registry.stored_schema import METADATA_PARTS, Json, Reference, SchemaContent, StoredSchema, subject_of
 from klamm.registry.subjects import DEFAULT_CONTEXT, context_of, join_subject, split_subject
+from klamm.schemas.json_text import miscased
 from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema
 from klamm.tuples import NamedTuple
 
@@ -75,7 +76,9 @@ class Registration:
         stored = StoredSchema(
             subject, self._next_version(subject, draft), self._next_id(subject, draft, schema), schema.content
         )
-        stored = replace(stored, timestamp_ms=now_ms, is_former=schema.is_former)
+        # Only a text with what looks like an escape needs the mark.
+        is_exact = not schema.is_former and "\\\\u00" in schema.content.text
+        stored = replace(stored, timestamp_ms=now_ms, is_former=schema.is_former, has_exact_escapes=is_exact)
         return Decision(_response(stored), self._records(stored, is_import))
 
     def _without_text(self, subject: str, draft: Draft) -> Draft:
@@ -179,7 +182,8 @@ class Registration:
             is_strict = is_new and mode_for(self._state, subject) != IMPORT
             if content.kind == "AVRO" and config.get("validateNewSchemas") is False:
                 is_strict = False
-            return self._current(subject, content, is_normal, is_strict)
+            current = self._current(subject, content, is_normal, is_strict)
+            return self._miscased(stored_in or subject, current, deleted=not is_new) or current
         except InvalidSchemaError as error:
             raise described(content, subject, error) from None
 
@@ -189,6 +193,15 @@ class Registration:
             stored = replace(content, text=parsed.normal_text)
             return _Canonical(stored, self._parser.parse(stored, subject))
         return _Canonical(replace(content, text=parsed.text), parsed)
+
+    def _miscased(self, subject: str, schema: _Canonical, *, deleted: bool) -> _Canonical | None:
+        """Return the schema as an earlier release has stored it in the subject, so that it keeps its id and version."""
+        content = replace(schema.content, text=miscased(schema.content.text))
+        if content == schema.content or content.kind == "PROTOBUF" or self._find(subject, schema, deleted=deleted):
+            return None
+        earlier = _Canonical(content, self._parser.parse(content, subject))
+        known = self._find(subject, earlier, deleted=deleted)
+        return None if known is None or known.has_exact_escapes else earlier
 
     def _former(self, subject: str, stored_in: str, content: SchemaContent, is_normal: bool) -> SchemaContent | None:
         """The schema as an earlier release has stored it, if it has. It keeps its id, also if it is not valid now."""

@@ -127,7 +127,7 @@ class RegistryState:
 
     def apply(self, record: RegistryRecord) -> None:
         """Apply a record. Unknown and damaged ones are skipped, as other programs can write to the topic."""
-        key, value, timestamp_ms, _ = record
+        key, value, timestamp_ms = record.key, record.value, record.timestamp_ms
         try:
             match key.get("keytype"):
                 case "SCHEMA":
@@ -155,7 +155,12 @@ class RegistryState:
             self._remove(subject, version)
             return
         value = {**record.value, "subject": subject, "version": version}
-        schema = stored_schema(value, record.timestamp_ms, is_former=not record.has_current_text)
+        schema = stored_schema(
+            value,
+            record.timestamp_ms,
+            is_former=not record.has_current_text,
+            has_exact_escapes=record.has_exact_escapes,
+        )
         guid = schema.content.guid  # fails for invalid metadata, so before any change
         context = context_of(subject)
         if context != DEFAULT_CONTEXT:

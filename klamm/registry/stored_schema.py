@@ -86,6 +86,8 @@ class StoredSchema:
     """When the record was written."""
     is_former: bool = False
     """Written by an earlier release or another program, so its text can be a `ParsedSchema.former_text`."""
+    has_exact_escapes: bool = False
+    """The text is known not to be `json_text.miscased`."""
 
     def to_json(self) -> Json:
         """The whole schema, as most responses have it."""

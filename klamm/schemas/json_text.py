@@ -15,6 +15,7 @@ from klamm.schemas.exact_json import refuse_constant
 
 _LONG: Final = 200_000
 _CONTROL: Final = re.compile(r"\\u00[01][0-9a-f]")
+_BACKSLASH_OR_CONTROL: Final = re.compile(rf"\\\\|{_CONTROL.pattern}")
 _COMMENT: Final = re.compile(r'("(?:[^"\\]++|\\.)*+")|/\*.*?\*/|//[^\n]*|("|/\*)', re.DOTALL)
 """The last group: a string or a comment without an end."""
 
@@ -66,10 +67,20 @@ def compact_json(tree: Any) -> str:
 
 
 def json_string(text: str) -> str:
+    """Quote a string. Jackson writes the escapes of control characters with upper-case digits."""
     quoted = json.dumps(text, ensure_ascii=False)
     if "\\u00" in quoted:
-        quoted = _CONTROL.sub(lambda match: "\\u" + match[0][2:].upper(), quoted)
+        quoted = _BACKSLASH_OR_CONTROL.sub(_with_upper_case_digits, quoted)
     return quoted
+
+
+def miscased(text: str) -> str:
+    r"""Return a JSON text as earlier releases stored it: they took `\\u001f` for an escape, and wrote `\\u001F`."""
+    return _CONTROL.sub(_with_upper_case_digits, text)
+
+
+def _with_upper_case_digits(match: re.Match[str]) -> str:
+    return match[0][:2] + match[0][2:].upper()
 
 
 def write_json(value: Any, *, is_sorted: bool = False) -> str:

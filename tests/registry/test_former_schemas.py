@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import pytest
@@ -114,3 +115,35 @@ def test_a_new_schema_is_not_taken_for_a_former_one(registry: Registry) -> None:
     first = registry.json("POST", path, {"schemaType": "JSON", "schema": '{"maximum":0.7}'})
     second = Registry(registry.partition).json("POST", path, {"schemaType": "JSON", "schema": '{"maximum":0.70}'})
     assert identity(second) == (first["id"] + 1, 2)
+
+
+ESCAPES = {
+    "JSON": r'{"type":"string","pattern":"\\u001f\\\u001F"}',
+    "AVRO": r'{"type":"enum","name":"E","doc":"\\u001f\\\u001F","symbols":["A"]}',
+}
+"""A backslash before `u001f`, which is no escape, and a backslash before the real control character."""
+
+
+@pytest.mark.parametrize("kind", ESCAPES)
+def test_what_only_looks_like_an_escape_keeps_its_case(kind):
+    registry, lower = Registry(), ESCAPES[kind]
+    registry.request("PUT", "/config", {"compatibility": "NONE"})
+    for schema_id, text in enumerate((lower.replace("u001f", "u001F"), lower), 1):
+        registry = Registry(registry.partition)
+        stored = registry.json("POST", "/subjects/s/versions", {"schemaType": kind, "schema": text})
+        assert (stored["id"], stored["schema"]) == (schema_id, text)
+
+
+@pytest.mark.parametrize("headers", [(), (("klamm.text", b"2"),)], ids=["0.1", "0.2"])
+@pytest.mark.parametrize("kind", ESCAPES)
+def test_a_schema_whose_case_was_changed_keeps_its_id(kind, headers):
+    stored = ESCAPES[kind].replace("u001f", "u001F")
+    key = {"keytype": "SCHEMA", "subject": "s", "version": 1, "magic": 1}
+    value = {"subject": "s", "version": 1, "id": 7, "schemaType": kind, "schema": stored, "deleted": False}
+    partition = FakePartition()
+    partition.append(build_batch([Record(0, 5, json.dumps(key).encode(), json.dumps(value).encode(), headers)]))
+    registry = Registry(partition)
+    for text in (ESCAPES[kind], stored):
+        for path in ("/subjects/s", "/subjects/s/versions"):
+            found = registry.json("POST", path, {"schemaType": kind, "schema": text})
+            assert (identity(found), found["schema"]) == ((7, 1), stored)

@@ -10,6 +10,7 @@ from klamm.schemas.avro.compatibility import differences, message
 from klamm.schemas.avro.parser import parse_avro
 from klamm.schemas.avro.schema import AvroError, AvroSchema
 from klamm.schemas.avro.text import Form, avro_text
+from klamm.schemas.json_text import miscased
 from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema, Referenced
 
 _Types = Mapping[str, AvroSchema]
@@ -48,7 +49,7 @@ class AvroText:
         return avro_text(self.schema, form="sorted")
 
     def former_text(self, *, is_normal: bool) -> str:
-        return self._text("former normal") if is_normal else self.text
+        return miscased(self._text("former normal") if is_normal else self.text)
 
     def _text(self, form: Form) -> str:
         return avro_text(self.schema, (name for types in self._known for name in types), form)

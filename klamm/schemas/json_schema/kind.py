@@ -10,7 +10,7 @@ from klamm.schemas.json_schema.comparison import Comparison
 from klamm.schemas.json_schema.keywords import message
 from klamm.schemas.json_schema.node import Documents, Node, load
 from klamm.schemas.json_schema.validation import check, check_new
-from klamm.schemas.json_text import read_json, write_json
+from klamm.schemas.json_text import miscased, read_json, write_json
 from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema, Referenced
 
 
@@ -52,7 +52,7 @@ class JsonSchema:
         return self.text
 
     def former_text(self, *, is_normal: bool) -> str:
-        return write_json(read_json(self._source), is_sorted=is_normal)
+        return miscased(write_json(read_json(self._source), is_sorted=is_normal))
 
     def formatted(self, form: str) -> str:
         return self.text
