@@ -272,10 +272,7 @@ async def _run_node(args: argparse.Namespace, spec: ClusterSpec) -> int:
         processes.on_user_signal(lambda: spawn(leave(), "leave the cluster", lambda _: stopping.set()))
 
     async def leave() -> None:
-        try:
-            await node.leave()
-        except Exception:
-            log.exception("handing over the partitions failed")
+        await node.leave()
         with contextlib.suppress(FileNotFoundError):
             os.remove(args.ready_file)  # so the parent knows
 

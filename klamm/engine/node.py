@@ -19,6 +19,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.launch.node import Serving
 from klamm.launch.runner import NodeEnded
+from klamm.runtime.tasks import spawn
 from klamm.server.config.profiles import DEFAULT_HOST
 
 if TYPE_CHECKING:
@@ -110,7 +111,7 @@ class KafkaNode:
         except RuntimeError as error:
             raise NodeEnded(str(error)) from None
         self.serving, self.is_ready = self.serving._replace(pid=process.pid), True
-        self._watching = asyncio.ensure_future(self._watch(process))
+        self._watching = spawn(self._watch(process), f"end {process.name}")
         if self.is_open:
             await self.open()
 

@@ -21,11 +21,12 @@ from typing import Any, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.launch.logs import configure, log_failure
+from klamm.launch.logs import configure
 from klamm.launch.node import NodeInProcess, Serving, not_running, result_unless_ended
 from klamm.launch.plan import ClusterPlan, NodePlan
 from klamm.launch.runner import NodeEnded, Runner, run_main, serve
 from klamm.launch.spec import ClusterSpec
+from klamm.runtime.tasks import spawn
 from klamm.server.config.properties import Property
 from klamm.system import processes
 
@@ -179,18 +180,10 @@ async def main() -> int:
         # Nothing is awaited: a stop must not wait for a quorum that is gone.
         while (line := await lines.get()) != b"stop":
             if line == b"leave":
-                asyncio.ensure_future(node.leave()).add_done_callback(left)
+                spawn(node.leave(), "leave the cluster").add_done_callback(lambda _: respond("left"))
             else:
                 number, function, arguments = _unpickled(line.removeprefix(b"call "))
                 asyncio.ensure_future(node.call(function, arguments)).add_done_callback(partial(called, number))
-
-    def commands_ended(task: asyncio.Future[None]) -> None:
-        log_failure(task, "cannot read a command from the parent process: stopping")
-        stopping.set()
-
-    def left(task: asyncio.Future[None]) -> None:
-        log_failure(task, "handing over the partitions failed")
-        respond("left")
 
     def called(number: int, call: asyncio.Future[Any]) -> None:
         respond("result", number=number, value=_outcome(call))
@@ -210,8 +203,8 @@ async def main() -> int:
     if plan.properties is not None:
         plan = plan._replace(properties=[Property(*entry) for entry in plan.properties])
     node = NodeInProcess(plan)
-    commands = asyncio.ensure_future(follow_commands())
-    commands.add_done_callback(commands_ended)
+    commands = spawn(follow_commands(), "read a command from the parent process")
+    commands.add_done_callback(lambda _: stopping.set())
     try:
         runner = Runner(ClusterPlan(ClusterSpec(), [plan]), [node])
         return await serve(runner, stopping, serving) or int(commands.done() and commands.exception() is not None)

@@ -4,12 +4,6 @@ from __future__ import annotations
 
 import json
 import logging
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    import asyncio
-
-log = logging.getLogger(__name__)
 
 
 class JsonFormatter(logging.Formatter):
@@ -35,11 +29,3 @@ def configure(form: str, level: str) -> None:
     else:
         handler.setFormatter(logging.Formatter("%(asctime)s.%(msecs)03d %(levelname)-7s %(message)s", "%H:%M:%S"))
     logging.basicConfig(level=level.upper(), handlers=[handler], force=True)
-
-
-def log_failure(task: asyncio.Future[Any], message: str) -> BaseException | None:
-    """Log the exception of a finished task that nobody awaits, and return it."""
-    error = None if task.cancelled() else task.exception()
-    if error is not None:
-        log.error("%s", message, exc_info=error)
-    return error

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.launch.logs import log_failure
 from klamm.log.disk.disk import Disk, RealDisk
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.features import KRAFT_VERSION
 from klamm.runtime.clock import Clock, SystemClock
+from klamm.runtime.tasks import spawn
 from klamm.system.collector import collector_paused
 from klamm.tuples import NamedTuple
 
@@ -201,15 +201,16 @@ class NodeInProcess:
                 self._inside = None
             failure = node.failed.result() if node.failed.done() else ""
             if is_clean and not failure:
-                self._ending = asyncio.ensure_future(node.stop(awaits_successor=not self._stops_with_others))
+                ending = node.stop(awaits_successor=not self._stops_with_others)
             else:
-                self._ending = asyncio.ensure_future(node.halt())
+                ending = node.halt()
+            self._ending = spawn(ending, f"stop node {node.node_id}")
             self._ending.add_done_callback(partial(self._on_ended, failure))
 
     def _on_ended(self, failure: str, ending: asyncio.Future[None]) -> None:
-        message = f"node {self.serving.node_id} did not stop cleanly"
-        error = log_failure(ending, message)
-        self.ended.set_result(failure or ("" if error is None else f"{message}: {error!r}"))
+        if not failure and not ending.cancelled() and (error := ending.exception()) is not None:
+            failure = f"node {self.serving.node_id} did not stop cleanly: {error!r}"
+        self.ended.set_result(failure)
 
 
 def not_running(node: NodeRunner) -> KafkaError:

@@ -57,7 +57,7 @@ async def test_a_stop_that_fails_is_logged_and_reported(caplog, monkeypatch):
 
             monkeypatch.setattr(node.node, "stop", stop)
     assert await node.ended == "node 1 did not stop cleanly: ZeroDivisionError()"
-    assert "did not stop cleanly" in caplog.text
+    assert "cannot stop node 1" in caplog.text
 
 
 async def test_a_rolling_restart_that_fails_reports_it():
@@ -68,4 +68,4 @@ async def test_a_rolling_restart_that_fails_reports_it():
     restart = RollingRestart([], None, check_health, log.append, lambda: None)
     restart.start()
     await eventually(lambda: restart.state["number"] == 1)
-    assert restart.state["error"] == "ZeroDivisionError()" and "Traceback" in log[0]
+    assert restart.state["error"] == "ZeroDivisionError()" and "rolling restart stopped" in log[0]
