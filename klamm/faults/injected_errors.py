@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Any, Final, Literal
 
-from klamm.kproto import errors
+from klamm.kproto import apis, errors
 from klamm.kproto.apis import Api
 from klamm.kproto.catalog import message_class
 from klamm.kproto.schema import Field, Message, Struct
@@ -31,9 +31,16 @@ ITEM_ERRORS: Final = frozenset(
         errors.NOT_ENOUGH_REPLICAS, errors.NOT_ENOUGH_REPLICAS_AFTER_APPEND, errors.TOPIC_AUTHORIZATION_FAILED,
         errors.TOPIC_ALREADY_EXISTS, errors.KAFKA_STORAGE_ERROR, errors.FENCED_LEADER_EPOCH,
         errors.UNKNOWN_LEADER_EPOCH, errors.OFFSET_NOT_AVAILABLE, errors.UNKNOWN_TOPIC_ID, errors.INCONSISTENT_TOPIC_ID,
+        errors.UNSTABLE_OFFSET_COMMIT, errors.GROUP_SUBSCRIBED_TO_TOPIC, errors.INVALID_RECORD_STATE,
+        errors.UNSUPPORTED_COMPRESSION_TYPE, errors.OFFSET_MOVED_TO_TIERED_STORAGE, errors.ELECTION_NOT_NEEDED,
+        errors.PREFERRED_LEADER_NOT_AVAILABLE, errors.ELIGIBLE_LEADERS_NOT_AVAILABLE,
+        errors.INVALID_REPLICA_ASSIGNMENT, errors.NO_REASSIGNMENT_IN_PROGRESS,
     }
 )  # fmt: skip
-"""Errors of a topic or partition: set there, and not at the top level, if both are possible."""
+"""Errors of a topic or partition: set there, and not for the group or the whole response, if both are possible."""
+WITH_GROUP_ERRORS: Final = (apis.OFFSET_FETCH, apis.DESCRIBE_SHARE_GROUP_OFFSETS)
+"""The APIs whose responses have an error for each group, and one for each of its partitions."""
+_OFFSETS_OF_SEVERAL_GROUPS: Final = 8
 _UNSET: Final[dict[str, dict[str, Any]]] = {
     "FindCoordinatorResponse": {"node_id": -1, "port": -1},
     "Coordinator": {"node_id": -1, "port": -1},
@@ -57,9 +64,18 @@ def injected_response(
 
     `at`: what has failed. With "items" the top level has no error, and with "topics" neither has a group around them.
     """
-    builder = _Builder(version, code, at)
+    if at == "request" and code in ITEM_ERRORS and _asks_for_all_offsets(request, api, version):
+        return None  # only the server knows the partitions
+    builder = _Builder(version, code, "topics" if code in ITEM_ERRORS else at)
     response = builder.build(message_class(f"{api.name}Response"), request, is_top=True)
     return response if builder.errors_set else None  # type: ignore[return-value]
+
+
+def _asks_for_all_offsets(request: Any, api: Api, version: int) -> bool:
+    if api.key not in WITH_GROUP_ERRORS:
+        return False
+    is_one_group = api.key == apis.OFFSET_FETCH and version < _OFFSETS_OF_SEVERAL_GROUPS
+    return any(group.topics is None for group in ([request] if is_one_group else request.groups))
 
 
 def has_error_field(cls: type[Struct], version: int) -> bool:
@@ -91,7 +107,7 @@ class _Builder:
                     values[field.name] = value
             elif field.array and field.struct and (has_items or (self.at == "topics" and field.name == "topics")):
                 values[field.name] = self._items(field, source)
-        is_in_items = self.errors_set > set_before and (self.at != "request" or self.code in ITEM_ERRORS)
+        is_in_items = self.errors_set > set_before and self.at != "request"
         if error_field is not None and not is_in_items:
             self.errors_set += 1
             values[error_field] = self.code
@@ -144,18 +160,23 @@ def _value_for(field: Field, source: Any, is_top: bool) -> Any:
     return None
 
 
-def inject_error(response: Struct, code: int, *, is_top: bool = True) -> int:
+def inject_error(response: Struct, code: int) -> int:
     """Set an error in a response of the server and remove its records. Returns how many fields have the error."""
     count = 0
     fields = {field.name for field in response.__schema__.fields}
     for field in response.__schema__.fields:
         value = getattr(response, field.name)
         if field.struct is not None and field.array and value:
-            count += sum(inject_error(item, code, is_top=False) for item in value)
+            count += sum(inject_error(item, code) for item in value)
         elif field.type == "RecordBytes" and value is not None:
             setattr(response, field.name, b"")
     error_field = next((name for name in ERROR_FIELDS if name in fields), None)
-    if error_field is not None and not (is_top and code in ITEM_ERRORS and count):
+    if error_field is not None and not (code in ITEM_ERRORS and (count or _has_offsets(response))):
         setattr(response, error_field, code)
         count += 1
     return count
+
+
+def _has_offsets(struct: Struct) -> bool:
+    """Tell whether this is a group in OffsetFetch, which never has a partition's error, even if it is empty."""
+    return type(struct).__name__ in ("OffsetFetchResponse", "OffsetFetchResponseGroup")

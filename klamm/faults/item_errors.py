@@ -6,7 +6,14 @@ from collections.abc import Sequence
 from copy import copy
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.faults.injected_errors import ERROR_FIELDS, ITEM_ERRORS, has_error_field, inject_error, injected_response
+from klamm.faults.injected_errors import (
+    ERROR_FIELDS,
+    ITEM_ERRORS,
+    WITH_GROUP_ERRORS,
+    has_error_field,
+    inject_error,
+    injected_response,
+)
 from klamm.faults.items import Item, item_arrays, part_of, partition_of, topic_of
 from klamm.kproto import apis, errors
 from klamm.kproto.catalog import message_class
@@ -28,7 +35,6 @@ _WIDE_ERRORS: Final = frozenset(
 """Errors of a session, a group or a node. If the response has a field for that, clients expect them nowhere else."""
 SENT_WITHOUT_ITEMS: Final = frozenset({apis.METADATA, apis.FETCH, apis.SHARE_FETCH, apis.SHARE_ACKNOWLEDGE})
 """The server gets these also if all their items fail: it lists the brokers, or counts the requests of a session."""
-_WITH_GROUP_ERRORS: Final = (apis.OFFSET_FETCH, apis.DESCRIBE_SHARE_GROUP_OFFSETS)
 _IDS: Final = ("group_id", "transactional_id", "key", "producer_id", "resource_type", "resource_name")
 
 
@@ -37,14 +43,15 @@ def failing_items(rule: Rule, request: Message, version: int, items: Sequence[It
     key, is_wide = request.__schema__.key, rule.error in _WIDE_ERRORS
     fields = [field for field in _response_class(key).__schema__.fields if field.exists_in(version)]
     if (
-        key == apis.DESCRIBE_LOG_DIRS  # its errors are those of directories
+        rule.fails_whole
+        or key == apis.DESCRIBE_LOG_DIRS  # its errors are those of directories
         or not item_arrays(request)
         or not any(field.array and field.struct and has_error_field(field.struct, version) for field in fields)
         or (is_wide and any(field.name in ERROR_FIELDS for field in fields))
     ):
         return None
     failing = frozenset(filter(rule.matches_item, items))
-    if is_wide and key in _WITH_GROUP_ERRORS:
+    if is_wide and key in WITH_GROUP_ERRORS:
         groups = {item.group for item in failing}
         return frozenset(item for item in items if item.group in groups)
     is_for_items = rule.names_topics or (key in SENT_WITHOUT_ITEMS and rule.error in ITEM_ERRORS)
@@ -107,7 +114,7 @@ class ItemErrors:
                 if key in rows and not any(getattr(row, name, 0) for name in ERROR_FIELDS):
                     self._merge(rule, rows[key], row, ordered.get(key))
                 elif key in rows and rule.is_forwarded:
-                    inject_error(rows[key], rule.error, is_top=False)
+                    inject_error(rows[key], rule.error)
                 else:
                     rows[key] = row
             setattr(into, field.name, [rows[key] for key in {**ordered, **rows} if key in rows])

@@ -5,12 +5,14 @@ A rule counts the requests that it matches; `nth`, `times` and `probability` sel
 
 from __future__ import annotations
 
+import logging
 import math
 import re
 from collections.abc import Iterable, Mapping
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.faults.reach import never_matches
 from klamm.kproto import errors
 from klamm.kproto.apis import APIS
 from klamm.runtime.entropy import SeededEntropy
@@ -18,6 +20,8 @@ from klamm.runtime.entropy import SeededEntropy
 if TYPE_CHECKING:
     from klamm.faults.items import Item
     from klamm.runtime.entropy import Entropy
+
+log = logging.getLogger(__name__)
 
 DELAY, DROP, CLOSE, ERROR, CUT, HOLD, GARBLE, THROTTLE, COUNT = (
     "delay", "drop", "close", "error", "cut", "hold", "garble", "throttle", "count",
@@ -33,6 +37,7 @@ _SIDES: Final = {REQUEST: REQUEST, RESPONSE: RESPONSE, "answer": RESPONSE}
 KEYS: Final = {
     "name", "api", "version", "client_id", "topic", "partition", "group", "connection", "nth", "times", "probability",
     "do", "side", "ms", "error", "forward", "bytes", "bytes_per_s", "node", "transactional_id", "seed", "optional",
+    "whole",
 }  # fmt: skip
 _TRUE, _FALSE = ("true", "yes", "1"), ("false", "no", "0")
 _API_KEYS: Final = {api.name.lower(): api.key for api in APIS.values()}
@@ -71,6 +76,7 @@ class Rule:
     """One rule. `matched` counts the requests that it matched, `applied` those that got the fault.
 
     `id`: its number in a cluster with controls. `is_optional`: a test does not fail if it never applies.
+    `fails_whole`: its error is for the whole request, not only for the items that match.
     """
 
     def __init__(self, settings: Mapping[str, Any]) -> None:
@@ -104,6 +110,7 @@ class Rule:
             raise RuleError("bytes_per_s must be above 0")
         self.error = _error_code(settings["error"]) if "error" in settings else 0
         self.is_forwarded = str(settings.get("forward", "false")).lower() in _TRUE
+        self.fails_whole = _choice(settings, "whole", (*_TRUE, *_FALSE), "false") in _TRUE
         self.is_optional = _choice(settings, "optional", (*_TRUE, *_FALSE), "false") in _TRUE
         self.name = str(settings.get("name") or self._description(settings))
         self.id = self.matched = self.applied = 0
@@ -269,7 +276,7 @@ def _check_for_broker(rule: Rule) -> None:
 def checked_rule(settings: Mapping[str, Any]) -> Rule:
     """A rule for a broker in which every key has an effect. Raises RuleError."""
     for key, value in settings.items():
-        kinds: Any = bool | str if key in ("forward", "optional") else str if key == "name" else object
+        kinds: Any = bool | str if key in ("forward", "optional", "whole") else str if key == "name" else object
         if not isinstance(value, kinds) or (kinds is object and isinstance(value, bool)) or value in ("", [], ()):
             raise RuleError(f"{key} cannot be {value!r:.80}")
     rule, do = Rule(settings), settings["do"]
@@ -277,6 +284,8 @@ def checked_rule(settings: Mapping[str, Any]) -> Rule:
     used = {_REQUIRED.get(rule.do), "forward" if rule.do == ERROR else None if rule.do == COUNT else "side"}
     if unused := sorted((settings.keys() & {*_REQUIRED.values(), "forward", "side"}) - used):
         raise RuleError(f"{unused[0]} has no effect with do={do}")
+    if "whole" in settings and not (rule.do == ERROR and rule.needs_body):
+        raise RuleError("whole has no effect without do=error and one of topic, partition, group, transactional_id")
     if "seed" in settings and "probability" not in settings:
         raise RuleError("seed has no effect without probability")
     _choice(settings, "forward", (*_TRUE, *_FALSE), "false")
@@ -290,4 +299,13 @@ def checked_rule(settings: Mapping[str, Any]) -> Rule:
     for key, lowest in (("nth", 1), ("version", 0), ("connection", 0), ("node", 0), ("partition", 0)):
         if (numbers := _ranges(settings, key)) is not None and not numbers.reaches(lowest):
             raise RuleError(f"{key} must have a number from {lowest} on, not {settings[key]!r}")
+    if reason := never_matches(rule):
+        raise RuleError(f"the rule can never match: {reason}")
     return rule
+
+
+def warn_if_unmatchable(rules: Iterable[Rule]) -> None:
+    """Log the rules of a command line or a file that can never match. Earlier releases accept them, so they stay."""
+    for rule in rules:
+        if reason := never_matches(rule):
+            log.warning("the fault rule %s can never match: %s", rule.name, reason)

@@ -132,6 +132,10 @@ def plan_cluster(
     them.
     """
     spec.check()
+    if spec.faults:
+        from klamm.faults.rules import broker_rules, warn_if_unmatchable
+
+        warn_if_unmatchable(broker_rules(spec.faults))
     properties = _read_properties(spec.config_file) if spec.config_file else []
     common = NodePlan(
         spec.profile,

@@ -8,11 +8,13 @@ from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
 import pytest
+from confluent_kafka import Consumer, TopicPartition
 
 from compat.harness.waiting import eventually, wait_until, wait_until_ready
 from klamm.control.table import describe
 from klamm.kproto import apis, errors
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
+from klamm.kproto.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from klamm.kproto.messages.produce import ProduceResponse
 from klamm.launch.node import NodeInProcess
 from klamm.testing import Cluster, ControlError
@@ -245,3 +247,64 @@ def test_invalid_rules(shared, keys, cause):
     with raised.value as response:
         assert (response.status, cause in json.load(response)["error"]) == (404 if "node" in keys else 400, True)
     assert shared.clear()["rules"] == []
+
+
+@pytest.mark.parametrize(
+    ("keys", "reason"),
+    [
+        ({"api": "Fetch", "group": "g"}, "no Fetch request names a group; use client_id"),
+        ({"api": ["Produce", "Fetch"], "group": "g"}, "no Produce or Fetch request names a group"),
+        ({"api": "Heartbeat", "topic": "t"}, "no Heartbeat request names a topic"),
+        ({"api": "Metadata", "partition": 0}, "no Metadata request names a partition"),
+        ({"api": "FindCoordinator", "group": "g", "transactional_id": "p"}, "names a group and a transactional_id"),
+        ({"api": "Produce", "version": "99+"}, "no Produce request has such a high version"),
+    ],
+    ids=str,
+)
+def test_a_rule_that_can_never_match_is_refused(cluster, keys, reason):
+    with pytest.raises(ControlError, match=reason) as refused:
+        cluster.fault("hold", **keys)
+    assert refused.value.status == 400
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        {"api": "*Fetch", "group": "g"},
+        {"api": "ShareFetch", "group": "g", "topic": "t", "partition": 0},
+        {"api": "Produce", "transactional_id": "p", "topic": "t"},
+        {"api": "FindCoordinator", "transactional_id": "p"},
+        {"api": "DescribeConfigs", "group": "g"},
+        {"api": "ConsumerGroupHeartbeat", "topic": "t"},
+        {"api": "ApiVersions", "version": 99},
+        {"group": "g", "transactional_id": "p", "topic": "t", "partition": 0},
+    ],
+    ids=str,
+)
+def test_a_rule_that_some_request_matches_is_accepted(cluster, keys):
+    assert cluster.fault("hold", optional=True, **keys).hits == 0
+
+
+@pytest.mark.parametrize(("whole", "stored"), [(False, 1), (True, 0)])
+def test_an_error_for_the_whole_request(cluster, client, whole, stored):
+    with cluster.fault("error", api="Produce", partition=0, error="NOT_ENOUGH_REPLICAS", whole=whole):
+        (topic,) = client.ask(produce(("t", 0), ("t", 1)), 9, ProduceResponse).responses
+    assert sum(not row.error_code for row in topic.partition_responses) == len(cluster.records("t")) == stored
+
+
+@pytest.mark.parametrize("version", [7, 9])
+@pytest.mark.parametrize("is_for_all", [False, True])
+@pytest.mark.parametrize("more", [{}, {"group": "g"}, {"forward": True}], ids=str)
+def test_an_unstable_offset_is_an_error_of_partitions(cluster, client, version, is_for_all, more):
+    committer = Consumer({**cluster.client_config, "group.id": "g"})
+    committer.commit(offsets=[TopicPartition("t", 1, 0)], asynchronous=False)
+    committer.close()
+    group = OffsetFetchRequest.OffsetFetchRequestGroup
+    topic = group.OffsetFetchRequestTopics if version > 7 else OffsetFetchRequest.OffsetFetchRequestTopic
+    asked = {"group_id": "g", "topics": None if is_for_all else [topic(name="t", partition_indexes=[1])]}
+    request = OffsetFetchRequest(groups=[group(**asked)]) if version > 7 else OffsetFetchRequest(**asked)
+    with cluster.fault("error", api="OffsetFetch", error="UNSTABLE_OFFSET_COMMIT", **more):
+        response = client.ask(request, version, OffsetFetchResponse)
+    (of_group,) = response.groups or [response]
+    rows = [(row.partition_index, row.error_code) for each in of_group.topics for row in each.partitions]
+    assert (of_group.error_code, rows) == (0, [(1, errors.UNSTABLE_OFFSET_COMMIT)])

@@ -116,3 +116,21 @@ def test_an_error_in_a_response_of_the_server() -> None:
     answer = response(responses=[row(topic="t", partitions=[part])])
     assert inject_error(answer, errors.NOT_LEADER_OR_FOLLOWER) == 1
     assert (answer.error_code, part.error_code, part.records) == (0, 6, b"")
+
+
+@pytest.mark.parametrize(
+    ("name", "code"),
+    [
+        ("OffsetFetch", errors.TOPIC_AUTHORIZATION_FAILED),
+        ("OffsetDelete", errors.GROUP_SUBSCRIBED_TO_TOPIC),
+        ("ShareAcknowledge", errors.INVALID_RECORD_STATE),
+        ("Fetch", errors.UNSUPPORTED_COMPRESSION_TYPE),
+        ("ElectLeaders", errors.ELECTION_NOT_NEEDED),
+        ("AlterPartitionReassignments", errors.NO_REASSIGNMENT_IN_PROGRESS),
+    ],
+)
+def test_an_error_of_a_partition_is_nowhere_else(name, code):
+    api = next(api for api in APIS.values() if api.name == name)
+    response = injected_response(filled(message_class(f"{name}Request"), api.high), api, api.high, code)
+    assert len(errors_in(response, TopicNames())) == 1
+    assert not any(each.error_code for each in (response, *getattr(response, "groups", ())))

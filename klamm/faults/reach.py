@@ -1,0 +1,65 @@
+"""Finds the rules that no request can match, such as one for the group of a Fetch request."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.faults.items import Item, items_of
+from klamm.kproto import apis
+from klamm.kproto.catalog import message_class
+
+if TYPE_CHECKING:
+    from klamm.faults.rules import Rule
+    from klamm.kproto.schema import Struct
+
+_KINDS: Final = ({"key_type": 0, "resource_type": 2}, {"key_type": 1, "resource_type": 32})
+"""The values of the fields that decide whether a name is that of a topic, a group or a transactional id."""
+
+
+class _AnyTopic:
+    def name(self, topic_id: bytes) -> str:
+        return "name"
+
+
+def never_matches(rule: Rule) -> str:
+    """Return why no request can match a rule, or an empty string if one can."""
+    chosen = [apis.APIS[key] for key in sorted(apis.APIS if rule.api_keys is None else rule.api_keys)]
+    subject = "request" if rule.api_keys is None else f"{' or '.join(api.name for api in chosen[:5])} request"
+    if (versions := rule.versions) is not None:
+        # Clients send ApiVersions in their own newest version, and old clients send versions that Kafka has dropped.
+        chosen = [
+            api
+            for api in chosen
+            if api.key == apis.API_VERSIONS or any(map(versions.__contains__, range(api.high + 1)))
+        ]
+        if not chosen:
+            return f"no {subject} has such a high version"
+    wanted = Item(rule.group, rule.transactional_id, rule.topic, None if rule.partitions is None else 0)
+    keys = _keys_of(wanted)
+    if keys and not any(keys <= named for api in chosen for named in _named_by(api.name)):
+        hint = "; use client_id to select a consumer or producer" if keys & {"group", "transactional_id"} else ""
+        return f"no {subject} names a {' and a '.join(key for key in Item._fields if key in keys)}{hint}"
+    return ""
+
+
+def _keys_of(item: Item) -> frozenset[str]:
+    return frozenset(key for key, value in item._asdict().items() if value is not None)
+
+
+@cache
+def _named_by(api_name: str) -> set[frozenset[str]]:
+    """Return the combinations of keys that the items of an API can have, in any version."""
+    requests = [_filled(message_class(f"{api_name}Request"), kinds) for kinds in _KINDS]
+    return {_keys_of(item) for request in requests for item in items_of(request, _AnyTopic())}
+
+
+def _filled(cls: type[Struct], kinds: dict[str, int]) -> Struct:
+    """Build a struct in which each string is set, and each array has one element."""
+    values: dict[str, Any] = {}
+    for field in cls.__schema__.fields:
+        value: Any = kinds.get(field.name, {"string": "name", "uuid": b"\1" * 16}.get(field.type, 0))
+        if field.struct is not None:
+            value = _filled(field.struct, kinds)
+        values[field.name] = [value] if field.array else value
+    return cls(**values)
