@@ -9,6 +9,7 @@
 has the fixtures `klamm_cluster`, `klamm_module_cluster` and `klamm_session_cluster`, and the marker `klamm`.
 
 Begin with `cluster.py`. `background.py` runs the nodes beside the test, and `host.py` moves that to a child process.
+`threads.py` serves async tests, `forks.py` forked children, and `logs.py` keeps the brokers out of the test's log.
 """
 
 import sys
@@ -20,6 +21,8 @@ prefers_child = False
 """Whether a cluster without the argument `process` runs in a child process. The pytest plugin sets it."""
 engine_choice: dict[str, str] = {}
 """The arguments `engine`, `provider` and `kafka_home` of a cluster that has none. The pytest plugin sets them."""
+reset_keeps: list[str] = []
+"""The argument `keep` of a `reset()` that has none. The pytest plugin sets it."""
 watchers: list[Any] = []
 """Each cluster calls their methods `started`, `stopping`, `added` and `lacks`. The pytest plugin adds one."""
 

@@ -23,6 +23,8 @@ from klamm.runtime.running_clock import RunningClock
 from klamm.server.config.profiles import DEFAULT_HOST
 from klamm.server.network.event_loop import new_event_loop
 from klamm.system.shared_process import sharing_process
+from klamm.testing.logs import THREAD_NAME, separate_log
+from klamm.testing.threads import on_cancel
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -73,7 +75,7 @@ class Background:
         self._stopping, self._is_stopped = asyncio.Event(), False
         self._is_settled = threading.Event()
         self._error: BaseException | None = None
-        self._thread = threading.Thread(target=self._run, name="klamm-cluster", daemon=True)
+        self._thread = threading.Thread(target=self._run, name=THREAD_NAME, daemon=True)
         self._thread.start()
         try:
             if on_begin is not None:
@@ -103,9 +105,9 @@ class Background:
         """The content of a ready file."""
         return self._runner.ready()
 
-    def open_private_port(self) -> str:
+    def open_private_port(self, timeout_s: float = -1) -> str:
         """The URL of a port for the controls that needs neither TLS nor a user. Raises OSError, ValueError."""
-        return str(self._call(self._runner.open_private_port()))
+        return str(self._call(self._runner.open_private_port(), timeout_s=timeout_s))
 
     def start_node(self, node_id: int) -> None:
         """Raises ClusterError."""
@@ -131,7 +133,8 @@ class Background:
         """Raises ControlError."""
         from klamm.control.table import call
 
-        return self._call(call(self._controlled, name, arguments))
+        # A rule that is half added or removed would have no handle that could clear it.
+        return self._call(call(self._controlled, name, arguments), is_cancellable=name not in ("fault", "clear"))
 
     @property
     def _controlled(self) -> Controlled:
@@ -145,15 +148,20 @@ class Background:
             raise ClusterError(f"the cluster of node {node_id} has been stopped")
         return next(node for node in self._runner.nodes if node.serving.node_id == node_id)
 
-    def _call(self, work: Coroutine[Any, Any, Any]) -> Any:
+    def _call(self, work: Coroutine[Any, Any, Any], *, is_cancellable: bool = False, timeout_s: float = -1) -> Any:
+        """Run a coroutine in the cluster's event loop, and wait for its result. A timeout of -1 means none."""
         assert self._loop is not None
         running = _real_lock()
         running.acquire()
         done = asyncio.run_coroutine_threadsafe(work, self._loop)
         done.add_done_callback(lambda _: running.release())
-        running.acquire()  # if gevent has patched the process since the start, `result` would wait for a greenlet
+        if is_cancellable:
+            on_cancel(done.cancel)
+        # If gevent has patched the process since the start, `result` would wait for a greenlet.
+        if not running.acquire(timeout=timeout_s):
+            raise ClusterError(f"the cluster did not respond within {timeout_s:g} s")
         if done.cancelled():
-            raise ClusterError("the cluster has been stopped")
+            raise ClusterError("the cluster has been stopped" if self._is_stopped else "the control was cancelled")
         return done.result()
 
     def _end(self, timeout_s: float | None) -> None:
@@ -167,6 +175,7 @@ class Background:
         try:
             # The loop is created on this thread: on the main thread of Windows it would take over the test's signals.
             with (
+                separate_log(),
                 sharing_process(uses_files=not self._spec.memory),
                 contextlib.ExitStack() as resources,
                 asyncio.Runner(loop_factory=new_event_loop) as runner,

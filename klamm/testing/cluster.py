@@ -5,12 +5,15 @@ Topics are created and deleted with Kafka's requests, in the same way for both.
 
 from __future__ import annotations
 
+import concurrent.futures.thread  # noqa: F401  # see _before_fork
 import contextlib
 import os
 import sys
+import threading
 from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
+from weakref import WeakKeyDictionary
 
 from klamm import testing
 from klamm.control.errors import NOT_OFFERED, TIMED_OUT
@@ -24,9 +27,11 @@ from klamm.system import real_time
 from klamm.system.calls import SYSTEM
 from klamm.testing import fake_files
 from klamm.testing.background import TIMEOUT_S, Background, NodeStatus
-from klamm.testing.controls import Controls, in_background
+from klamm.testing.controls import Controls, overridable
 from klamm.testing.faults import Fault as Fault
 from klamm.testing.imports import when_imported
+from klamm.testing.logs import THREAD_NAME
+from klamm.testing.threads import in_background, on_cancel
 
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
@@ -42,6 +47,10 @@ _SHARED_DESCRIPTORS_MIN: Final = 1024
 """With fewer, the broker and the test would take them from each other."""
 
 
+class InvalidArgumentError(ClusterError, ValueError):
+    """An argument of `Cluster` is invalid. Tests may catch it as either of its base classes."""
+
+
 class ClusterNode:
     """One node of a running cluster. It keeps its ports and its data when it is restarted."""
 
@@ -55,17 +64,17 @@ class ClusterNode:
     def _node(self) -> NodeStatus:
         return self._background.nodes()[self.node_id]
 
-    @property
+    @overridable
     def bootstrap_servers(self) -> str:
         """The address of this node: "host:port"."""
         return self._node.serving.address
 
-    @property
+    @overridable
     def urls(self) -> Mapping[str, str]:
         """The URLs of its HTTP services, by name: "registry", "rest", "metrics", "console"."""
         return self._node.serving.urls
 
-    @property
+    @overridable
     def pid(self) -> int:
         """The id of its process."""
         if not self._node.serving.pid:
@@ -136,7 +145,8 @@ class Cluster(Controls):
     `engine`: "klamm", or Apache Kafka as "kafka" or "kafka-4.1". That comes from the `provider` "containers" or
     "jars", or from the installation in `kafka_home`. By default all three are those of pytest's options.
 
-    Raises ValueError for invalid arguments, and ClusterError if a node does not start.
+    Numbers can be strings, as from an environment variable. Raises ClusterError if a node does not start. The error
+    for an invalid argument is both a ClusterError and a ValueError.
     """
 
     def __init__(
@@ -145,9 +155,9 @@ class Cluster(Controls):
         config: Mapping[str, str | int | bool] | None = None,
         data_dir: str | os.PathLike[str] | None = None,
         process: bool | None = None,
-        port: int = 0,
-        brokers: int = 1,
-        controllers: int = 0,
+        port: int | str = 0,
+        brokers: int | str = 1,
+        controllers: int | str = 0,
         secure: str | None = None,
         profile: str = TEST,
         registry: int | bool = False,
@@ -169,17 +179,16 @@ class Cluster(Controls):
         kafka_home: str | os.PathLike[str] | None = None,
     ) -> None:
         fake_files.prepare()
-        self._kafka = kafka_of(engine, provider, kafka_home)
         services = {"registry": registry, "rest": rest, "metrics": metrics, "console": console, "http": http}
-        ports: dict[str, Any] = {name: 0 if given is True else given for name, given in services.items()}
+        ports: dict[str, Any] = {name: 0 if given is True else _number(given) for name, given in services.items()}
         self._spec = ClusterSpec(
-            brokers=None if brokers == 1 and not controllers else brokers,
-            controllers=controllers,
+            brokers=None if _number(brokers) == 1 and not _number(controllers) else _number(brokers),
+            controllers=_number(controllers),
             profile=profile,
             settings=setting_texts(config or {}),
             data_dir=os.fspath(data_dir) if data_dir else None,
             memory=not data_dir,
-            port=port,
+            port=_number(port),
             secure=secure,
             http_origins=http_origins,
             http_hosts=http_hosts,
@@ -192,7 +201,11 @@ class Cluster(Controls):
             seed=None if seed is None else os.fspath(seed),
             **ports,
         )
-        self._spec.check_as_arguments()
+        try:
+            self._kafka = kafka_of(engine, provider, kafka_home)
+            self._spec.check_as_arguments()
+        except ValueError as error:
+            raise InvalidArgumentError(str(error)) from None
         self._spec = self._spec._replace(features=dict(self._spec.features))  # any mapping; a child gets it pickled
         self._process = process
         self._background: Background | Host | None = None
@@ -226,7 +239,7 @@ class Cluster(Controls):
             raise ClusterError("the cluster is not running: use it in a `with` block, or call start() first")
         return self._background
 
-    @property
+    @overridable
     def engine(self) -> str:
         """ "klamm" or "kafka"."""
         return "klamm" if self._kafka is None else "kafka"
@@ -246,24 +259,24 @@ class Cluster(Controls):
         """For the `bootstrap_servers` of clients: "host:port", separated by commas."""
         return ",".join(node.bootstrap_servers for node in self._brokers)
 
-    @property
+    @overridable
     def registry_url(self) -> str:
         """The Schema Registry of the first broker that runs. Like the other URLs, ClusterError without the service."""
         return self._url("registry")
 
-    @property
+    @overridable
     def rest_url(self) -> str:
         return self._url("rest")
 
-    @property
+    @overridable
     def metrics_url(self) -> str:
         return self._url("metrics")
 
-    @property
+    @overridable
     def console_url(self) -> str:
         return self._url("console")
 
-    @property
+    @overridable
     def control_url(self) -> str:
         if not (url := self._running().control_url):
             raise ClusterError("the control port is off: use Cluster(control=True)")
@@ -275,7 +288,7 @@ class Cluster(Controls):
             raise ClusterError(f"the service {service} is off: use Cluster({service}=True)")
         return urls[service]
 
-    @property
+    @overridable
     def client_config(self) -> dict[str, str]:
         """The settings of a client with all rights, by the names of librdkafka: `Producer(cluster.client_config)`."""
         if (preset := self._running().preset) is None:
@@ -284,7 +297,7 @@ class Cluster(Controls):
 
         return librdkafka(preset, self.bootstrap_servers)
 
-    @property
+    @overridable
     def client_properties(self) -> str:
         """The same as a properties file, for Java clients and Kafka's tools."""
         if (preset := self._running().preset) is None:
@@ -313,6 +326,7 @@ class Cluster(Controls):
                 background = runner_class(self._spec, as_processes=bool(self._process), kafka=self._kafka)
             self._background = background
             self._owner = os.getpid()
+            _RUNNING[background] = self._owner
             self._nodes = {node_id: ClusterNode(background, node) for node_id, node in background.nodes().items()}
             for watcher in testing.watchers:
                 watcher.started(self)
@@ -326,6 +340,7 @@ class Cluster(Controls):
         finally:
             background, self._background = self._background, None
             if background is not None and os.getpid() == self._owner:
+                _RUNNING.pop(background, None)
                 with _real_files(background):
                     background.stop()
 
@@ -338,12 +353,19 @@ class Cluster(Controls):
         self.stop()
 
     async def __aenter__(self) -> Self:
-        return await in_background(self.start)
+        def start() -> None:
+            was_running = self._background is not None
+            self.start()
+            if not was_running:
+                on_cancel(self.stop)  # the block is not entered, so nothing else would stop it
+
+        await in_background(start)
+        return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await in_background(self.stop)
+        await in_background(self.stop, is_cleanup=True)
 
     def create_topic(
         self,
@@ -414,6 +436,10 @@ class Cluster(Controls):
     def control(self, name: str, /, **arguments: Any) -> Any:
         background = self._running()
         if os.getpid() != self._owner:
+            if name == "reset":
+                from klamm.testing import forks
+
+                return forks.call(background, name, arguments)
             raise ClusterError(f"only the process that started the cluster can call {name}; others use control=True")
         # Not for the others: the application under test runs during a wait.
         with _real_files(background) if name == "node" else contextlib.nullcontext():
@@ -441,6 +467,34 @@ class Cluster(Controls):
                 if real_time.monotonic() > deadline:
                     raise ClusterError(f"node {node.node_id} did not apply the change in time")
                 real_time.sleep(_POLL_S)
+
+
+_RUNNING: Final = WeakKeyDictionary["Background | Host", int]()
+"""The running clusters, each with the id of the process that has started it."""
+
+
+def _before_fork() -> None:
+    """Prepare the clusters of this process for a `reset()` in the child.
+
+    The hook of `concurrent.futures.thread` takes a lock that a cluster's event loop may need. That module is imported
+    first, so its hook runs after this one.
+    """
+    if threading.current_thread().name == THREAD_NAME:  # a cluster cannot wait for its own event loop
+        return
+    for background, owner in list(_RUNNING.items()):
+        if owner == os.getpid():
+            from klamm.testing import forks
+
+            forks.open_port(background)
+
+
+if sys.platform != "win32":
+    os.register_at_fork(before=_before_fork)
+
+
+def _number(value: Any) -> Any:
+    """Convert a string of digits. The spec checks all other values."""
+    return int(value) if isinstance(value, str) and value.isascii() and value.strip().isdigit() else value
 
 
 def kafka_of(engine: object, provider: object, home: object) -> KafkaChoice | None:

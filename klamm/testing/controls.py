@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
-import sys
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from functools import partial, wraps
-from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeAlias, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Self, TypeAlias, TypeVar, overload
 
+from klamm import testing
 from klamm.testing.faults import Fault
+from klamm.testing.threads import in_background
 
 if TYPE_CHECKING:
     from datetime import timedelta
 
+    from klamm.control.baseline import Kept
     from klamm.control.records import Record
     from klamm.schemas.record_json import DecodedRecord
 
@@ -24,6 +25,25 @@ Duration: TypeAlias = "float | str | timedelta"
 Result: TypeAlias = dict[str, Any]
 
 
+class overridable(Generic[R]):
+    """Like a read-only property, but an instance can set an attribute of that name.
+
+    Subclasses and fixtures set attributes such as `engine` and `registry_url` for their own use.
+    """
+
+    def __init__(self, getter: Callable[[Any], R]) -> None:
+        self._getter, self.__doc__ = getter, getter.__doc__
+
+    @overload
+    def __get__(self, instance: None, owner: type | None = None) -> Self: ...
+
+    @overload
+    def __get__(self, instance: object, owner: type | None = None) -> R: ...
+
+    def __get__(self, instance: object, owner: type | None = None) -> R | Self:
+        return self if instance is None else self._getter(instance)
+
+
 class Controls(ABC):
     """Each returns when its effect holds on all running nodes, and raises ControlError. `timeout` is 10 s if None."""
 
@@ -31,14 +51,20 @@ class Controls(ABC):
     def control(self, name: str, /, **arguments: Any) -> Any:
         """Run a control by its name."""
 
-    @property
+    @overridable
     def aio(self) -> AsyncControls:
         """The same controls for async tests, whose clients must run meanwhile: `await cluster.aio.wait(...)`."""
         return AsyncControls(self)
 
-    def reset(self, *, timeout: Duration | None = 30) -> None:
-        """Return to the state after the start, for the next test. Clients can stay connected."""
-        self.control("reset", timeout=timeout)
+    def reset(self, *, keep: Collection[Kept] | None = None, timeout: Duration | None = 30) -> Result:
+        """Return to the state after the start, for the next test. Clients can stay connected.
+
+        `keep` lists what stays as it is now, out of "users", "acls", "quotas" and "settings". The default is pytest's
+        setting `klamm_reset_keep`, or else nothing. The result names the deleted topics and groups.
+        """
+        kept = testing.reset_keeps if keep is None else keep
+        is_collection = isinstance(kept, Collection) and not isinstance(kept, str)
+        return self._result("reset", keep=list(kept) if is_collection else kept, timeout=timeout)
 
     def wait(
         self,
@@ -52,7 +78,10 @@ class Controls(ABC):
         hits: int | None = None,
         timeout: Duration | None = None,
     ) -> Result:
-        """Wait for a stable `group` with `members`, its `lag`, `records` in a `topic`, or `hits` of a `fault`."""
+        """Wait for a stable `group` with `members`, its `lag`, `records` in a `topic`, or `hits` of a `fault`.
+
+        With `group`, `topic` limits the wait to the partitions of that topic.
+        """
         rule = fault.id if isinstance(fault, Fault) else fault
         given = {"group": group, "members": members, "lag": lag, "topic": topic, "records": records, "hits": hits}
         return self._result("wait", **given, fault=rule, timeout=timeout)
@@ -140,7 +169,7 @@ class Controls(ABC):
 
 
 class AsyncControls:
-    """Each control of a cluster as a coroutine, with the same arguments."""
+    """Each control of a cluster as a coroutine, with the same arguments. Cancelling the task ends the control."""
 
     def __init__(self, controls: Controls) -> None:
         self.reset, self.wait = _awaitable(controls.reset), _awaitable(controls.wait)
@@ -159,22 +188,3 @@ def _awaitable(function: Callable[P, R]) -> Callable[P, Awaitable[R]]:
         return await in_background(partial(function, *arguments, **named))
 
     return call
-
-
-async def in_background(function: Callable[[], R]) -> R:
-    """Call a function on a thread with asyncio and trio, and directly with any other event loop."""
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
-        pass
-    else:
-        return await asyncio.to_thread(function)
-    if (trio := sys.modules.get("trio")) is not None:
-        try:
-            trio.lowlevel.current_task()
-        except RuntimeError:
-            pass
-        else:
-            result: R = await trio.to_thread.run_sync(function)
-            return result
-    return function()

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from klamm import testing
 from klamm.control.errors import ClusterError
+from klamm.testing.threads import in_background
 
 if TYPE_CHECKING:
     from klamm.testing.controls import Controls
@@ -71,7 +72,5 @@ class Fault:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        from klamm.testing.controls import in_background
-
         __tracebackhide__ = True
-        await in_background(lambda: self.__exit__(kind, error, trace))
+        await in_background(lambda: self.__exit__(kind, error, trace), is_cleanup=True)

@@ -21,6 +21,7 @@ from klamm.launch.spec import ClusterSpec
 from klamm.system import processes
 from klamm.system.calls import SYSTEM
 from klamm.testing.background import TIMEOUT_S, Background, NodeStatus
+from klamm.testing.threads import Cancellation, on_cancel
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -86,6 +87,9 @@ class Host:
     def control(self, name: str, arguments: Mapping[str, Any]) -> Any:
         return self._call("control", name, arguments)
 
+    def open_private_port(self, timeout_s: float) -> str:
+        return str(self._call("open_private_port", timeout_s))
+
     def _change(self, method: str, node_id: int) -> None:
         self._call(method, node_id)
         self.nodes()  # for a child that is forked next
@@ -95,6 +99,8 @@ class Host:
         with self._writing:
             number = next(self._numbers)
             _write(self._calls, (number, method, arguments))
+        if method == "control":
+            on_cancel(lambda: self._cancel(number))
         # One of the waiting threads reads for all.
         while number not in self._results:
             if self._reading.acquire(timeout=_POLL_S):
@@ -106,6 +112,11 @@ class Host:
         if isinstance(result := self._results.pop(number), Exception):
             raise result
         return result
+
+    def _cancel(self, number: int) -> None:
+        """Ask the child to end a call. It then responds to that call with an error."""
+        with self._writing:
+            _write(self._calls, (number, "cancel", ()))
 
     def _receive(self) -> None:
         if self._responses.closed or (response := _read(self._responses)) is None:
@@ -156,6 +167,7 @@ def _start(spec: tuple[Any, ...], as_processes: bool, kafka: Any, *, on_begin: C
 def main() -> None:
     """The child."""
     writing, started = threading.Lock(), list[Background]()
+    running: dict[int, Cancellation] = {}
 
     def execute(number: int, method: str, arguments: tuple[Any, ...]) -> None:
         result: object
@@ -164,9 +176,10 @@ def main() -> None:
                 _start(*arguments, on_begin=started.append)
                 result = started[0].preset, started[0].control_url
             else:
-                result = getattr(started[0], method)(*arguments)
+                result = running[number].run(lambda: getattr(started[0], method)(*arguments))
         except Exception as error:
             result = error if isinstance(error, ClusterError) else RuntimeError(f"{type(error).__name__}: {error}")
+        del running[number]
         with writing:
             _write(output.buffer, (number, result))
 
@@ -174,8 +187,12 @@ def main() -> None:
     with contextlib.suppress(OSError, KeyboardInterrupt), processes.take_standard_output() as output:
         try:
             while (call := _read(sys.stdin.buffer)) is not None:
-                # The start of one node can wait for that of another.
-                threading.Thread(target=execute, args=call, daemon=True).start()
+                number, method, _ = call
+                if method == "cancel":
+                    running.get(number, Cancellation()).cancel()
+                else:  # on a thread, as the start of one node can wait for that of another
+                    running[number] = Cancellation()
+                    threading.Thread(target=execute, args=call, daemon=True).start()
         finally:
             for background in started:
                 with contextlib.suppress(Exception):  # the parent has got the error of its start

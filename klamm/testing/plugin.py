@@ -11,7 +11,7 @@ import os
 import sys
 from collections.abc import Generator, Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, get_args
 
 import pytest
 
@@ -60,6 +60,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     text = "run klamm's clusters in a child process, unless they have the argument `process`"
     parser.getgroup("klamm").addoption("--klamm-process", action="store_true", help=text)
     parser.addini("klamm_process", text, type="bool", default=False)
+    text = "what reset() keeps by default: some of users, acls, quotas and settings, or all, as in klamm 0.1"
+    parser.getgroup("klamm").addoption("--klamm-reset-keep", metavar="LIST", help=text)
+    parser.addini("klamm_reset_keep", text, type="args")
     for name, text in _ENGINE_OPTIONS.items():
         parser.getgroup("klamm").addoption(f"--klamm-{name.replace('_', '-')}", metavar=name.upper(), help=text)
         parser.addini(f"klamm_{name}", text)
@@ -83,12 +86,28 @@ def _engine_choice(config: pytest.Config) -> dict[str, str]:
     return merged(given, of_file)
 
 
+def _reset_keeps(config: pytest.Config) -> list[str]:
+    """Read what `reset()` keeps by default. Raises UsageError."""
+    given = config.getoption("--klamm-reset-keep")
+    names = (" ".join(config.getini("klamm_reset_keep")) if given is None else given).replace(",", " ").lower().split()
+    if not names:
+        return []
+    from klamm.control.baseline import Kept
+
+    known = get_args(Kept)
+    if unknown := sorted(set(names) - {*known, "all"}):
+        raise pytest.UsageError(f"klamm: klamm_reset_keep takes all, or some of {', '.join(known)}; not {unknown[0]}")
+    return list(known) if "all" in names else names
+
+
 def pytest_configure(config: pytest.Config) -> None:
     former = testing.prefers_child  # a run can be inside another one
     testing.prefers_child = config.getoption("--klamm-process") or config.getini("klamm_process")
     config.add_cleanup(lambda: setattr(testing, "prefers_child", former))
     outer_choice, testing.engine_choice = testing.engine_choice, _engine_choice(config)
     config.add_cleanup(lambda: setattr(testing, "engine_choice", outer_choice))
+    outer_keeps, testing.reset_keeps = testing.reset_keeps, _reset_keeps(config)
+    config.add_cleanup(lambda: setattr(testing, "reset_keeps", outer_keeps))
     config.addinivalue_line("markers", f"{_MARKER}(**arguments): those of klamm.testing.Cluster, for klamm's fixtures")
     watcher = _Watcher(config.pluginmanager)
     config.pluginmanager.register(watcher, "klamm-watcher")
@@ -179,6 +198,11 @@ def _failure(fault: Fault) -> str:
     return ""
 
 
+def _clear(fault: Fault) -> None:
+    with contextlib.suppress(testing.ClusterError):  # the cluster is gone, or hangs
+        fault.clear()
+
+
 class _Watcher:
     """Knows all clusters of the run, also those that no fixture of klamm has started."""
 
@@ -189,6 +213,9 @@ class _Watcher:
         self._reports: list[str] = []
         """Of the clusters that the current test has stopped."""
         self._faults: list[Fault] = []
+        """The rules of the current test that have not been checked yet."""
+        self._added: list[Fault] = []
+        """All rules of the current test."""
         self._failures: list[str] = []
         self._wider_fixtures = 0
         """How many are being set up. Their rules are for several tests."""
@@ -214,6 +241,7 @@ class _Watcher:
     def added(self, fault: Fault) -> None:
         if not self._wider_fixtures:
             self._faults.append(fault)
+            self._added.append(fault)
 
     def stopping(self, cluster: Cluster) -> None:
         """The test can still fail."""
@@ -233,11 +261,17 @@ class _Watcher:
             self._faults.remove(fault)
             if not fault.has_block and (failure := _failure(fault)):
                 self._failures.append(failure)
-                with contextlib.suppress(testing.ClusterError):
-                    fault.clear()  # or it would strike the next test
+                _clear(fault)  # or it would strike the teardown
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
+        """Remove the rules of a test, however it has ended, so that they cannot strike the next one."""
+        yield
+        while self._added:
+            _clear(self._added.pop())
 
     def pytest_runtest_logstart(self) -> None:
-        self._reports, self._faults, self._failures, self.skip_reason = [], [], [], ""
+        self._reports, self._faults, self._added, self._failures, self.skip_reason = [], [], [], [], ""
         if self._running:
             from klamm.system import real_time
 

@@ -147,3 +147,27 @@ def test_the_fixtures(scope: str, request: pytest.FixtureRequest) -> None:
     cluster: Cluster = request.getfixturevalue(scope)
     cluster.create_topic("from-the-fixture")
     round_trip(cluster.bootstrap_servers, "from-the-fixture")
+
+
+def test_numbers_can_be_strings():
+    with Cluster(port="0", brokers="2") as cluster:
+        assert list(cluster.nodes) == [1, 2]
+
+
+@pytest.mark.parametrize("arguments", [{"brokers": 0}, {"port": "high"}, {"engine": "other"}], ids=str)
+def test_an_invalid_argument_raises_both_kinds_of_error(arguments):
+    with pytest.raises(ClusterError) as raised:
+        Cluster(**arguments)
+    assert isinstance(raised.value, ValueError)
+
+
+def test_a_subclass_can_have_attributes_of_its_own():
+    class WithDatabase(Cluster):
+        def __init__(self):
+            self.engine = "sqlite://"
+            super().__init__()
+
+    with WithDatabase() as cluster:
+        cluster.registry_url, cluster.nodes[1].bootstrap_servers = "mock://registry", "proxy:1"
+        cluster.create_topic("t")
+        assert (cluster.engine, cluster.registry_url, cluster.topics()) == ("sqlite://", "mock://registry", ["t"])

@@ -201,6 +201,51 @@ def test_markers_rules_and_reports(tmp_path: Path) -> None:
     assert "- what klamm saw -" in done.stdout
 
 
+ON_A_SHARED_CLUSTER = """
+import pytest
+from klamm.kproto import errors
+
+@pytest.mark.parametrize("end", [pytest.xfail, pytest.skip, None])
+def test_rule(klamm_module_cluster, beat, end):
+    assert beat(klamm_module_cluster) != errors.FENCED_INSTANCE_ID
+    klamm_module_cluster.fault("error", times=0, api="Heartbeat", error="FENCED_INSTANCE_ID")
+    assert end("before the rule has applied") if end else beat(klamm_module_cluster) == errors.FENCED_INSTANCE_ID
+
+def test_no_rule_is_left(klamm_module_cluster):
+    assert klamm_module_cluster.clear()["rules"] == []
+
+def test_keep(klamm_module_cluster, capsys):
+    from klamm.cli.main import main
+
+    server = ["-b", klamm_module_cluster.bootstrap_servers]
+
+    def has_quota():
+        main(["quotas", "list", *server])
+        return "carol" in capsys.readouterr().out
+
+    assert main(["quotas", "set", "--user", "carol", "producer_byte_rate=9", *server]) == 0
+    capsys.readouterr()
+    klamm_module_cluster.create_topic("t")
+    assert klamm_module_cluster.reset()["deleted"]["topics"] == ["t"] and has_quota()
+    klamm_module_cluster.reset(keep={"quotas"})
+    assert has_quota()
+    klamm_module_cluster.reset(keep=[])
+    assert not has_quota()
+"""
+
+
+def test_what_a_test_leaves_on_a_shared_cluster(tmp_path: Path) -> None:
+    (tmp_path / "conftest.py").write_text(RECORDING)
+    (tmp_path / "test_it.py").write_text(ON_A_SHARED_CLUSTER)
+    (tmp_path / "pytest.ini").write_text("[pytest]\nklamm_reset_keep = all\n")
+    command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-p", "klamm.testing.plugin"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
+    assert "3 passed, 1 skipped, 1 xfailed" in done.stdout, done.stdout + done.stderr
+    command.append("--klamm-reset-keep=users,topics")
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
+    assert "some of users, acls, quotas, settings; not topics" in done.stderr
+
+
 def test_async_with_needs_no_loop_of_asyncio() -> None:
     async def topics() -> list[str]:
         async with Cluster() as cluster:

@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import logging
 import multiprocessing
 import os
 import random
@@ -173,6 +174,39 @@ def test_a_forked_child_can_use_the_cluster_but_not_stop_it():
         child.join(30)
         assert child.exitcode == 0
         assert cluster.topics() == ["first", "from-the-child"]
+
+
+@needs_posix
+@forks
+@pytest.mark.parametrize("has_host", [False, True])
+def test_a_forked_child_can_reset_the_cluster(monkeypatch, has_host):
+    def work():
+        with pytest.raises(ClusterError, match="each item of keep"):
+            cluster.reset(keep=["topics"])
+        assert "old" in cluster.reset(keep=["users"])["deleted"]["topics"]
+
+    monkeypatch.setattr("klamm.testing.prefers_child", has_host)
+    with Cluster(topics=["declared"], secure="plain") as cluster:
+        cluster.create_topic("old")
+        child = multiprocessing.get_context("fork").Process(target=work, daemon=True)
+        child.start()
+        child.join(30)
+        assert (child.exitcode, cluster.topics()) == (0, ["declared"])
+
+
+# -- the log --
+
+
+def test_the_log_reaches_the_test_only_on_request(caplog):
+    caplog.set_level("DEBUG")
+    with Cluster() as cluster:
+        cluster.nodes[1].restart()
+        assert caplog.records == []
+        with caplog.at_level("INFO", logger="klamm"):
+            cluster.nodes[1].restart()
+    assert caplog.text.count("started node 1") == 1
+    logging.getLogger("klamm.anything").warning("after the last cluster")
+    assert "after the last cluster" in caplog.text
 
 
 # -- descriptors, and what a start leaves --

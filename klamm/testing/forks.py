@@ -1,0 +1,59 @@
+"""Lets a forked child reset its parent's cluster.
+
+The child has neither the cluster's thread nor its pipes. So before the first fork, each running cluster opens a control
+port on loopback with a secret in its URL, and the child inherits that URL.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from typing import TYPE_CHECKING, Any, Final
+from weakref import WeakKeyDictionary
+
+from klamm.control.errors import ClusterError, ControlError
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from klamm.testing.background import Background
+    from klamm.testing.host import Host
+
+_OPEN_S: Final = 5.0
+_RESPONSE_S: Final = 30.0
+"""A control responds this long after its own timeout at the latest."""
+_urls: Final = WeakKeyDictionary["Background | Host", str]()
+
+
+def open_port(background: Background | Host) -> None:
+    """Open the port of a cluster before a fork, unless that has been tried before. `call` reports a failure."""
+    if background not in _urls:
+        _urls[background] = ""
+        with contextlib.suppress(OSError, RuntimeError, ValueError):
+            _urls[background] = background.open_private_port(_OPEN_S)
+
+
+def call(background: Background | Host, name: str, arguments: Mapping[str, Any]) -> Any:
+    """Run a control from a forked child. Raises ClusterError, and ControlError as the control does."""
+    from http.client import HTTPConnection, HTTPException
+    from urllib.parse import urlsplit
+
+    from klamm.control.arguments import duration_ms
+
+    if not _urls.get(background):
+        raise ClusterError(f"a forked child cannot call {name}: the cluster could not open a port before the fork")
+    url, timeout = urlsplit(_urls[background]), arguments.get("timeout")
+    timeout_s = None if timeout is None else duration_ms("timeout", timeout) / 1000
+    body = json.dumps({**arguments, "timeout": timeout_s}, default=repr)
+    try:
+        with contextlib.closing(HTTPConnection(url.netloc, timeout=(timeout_s or 0) + _RESPONSE_S)) as connection:
+            connection.request("POST", f"{url.path}/control/{name}", body)
+            response = connection.getresponse()
+            result = json.load(response)
+    except (OSError, HTTPException) as error:
+        raise ClusterError(
+            f"{name} got no response, as the parent process may have stopped the cluster: {error}"
+        ) from None
+    if response.status != 200:
+        raise ControlError(response.status, result["error"], result.get("saw"))
+    return result

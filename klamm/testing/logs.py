@@ -1,0 +1,69 @@
+"""Keeps the log of a cluster in the test's process away from the root logger, as if it ran in another process.
+
+A test's `caplog` or `assertNoLogs` then sees only its application. Setting a level on the logger `klamm`, or on one
+below it, asks for the records again.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from klamm import testing
+
+THREAD_NAME: Final = "klamm-cluster"
+_KLAMM: Final = logging.getLogger("klamm")
+
+
+class _Gate(logging.Handler):
+    """Passes a record on to the root logger if someone has asked for it."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        logger: logging.Logger | None = logging.getLogger(record.name)
+        while logger is not None and logger is not _PARENT and logger is not logging.root and not logger.level:
+            logger = logger.parent
+        has_level = logger is not _PARENT and logger is not logging.root
+        # No cluster runs on the main thread. Without any handler, Python prints warnings to the standard error.
+        if has_level or threading.current_thread() is threading.main_thread() or not logging.root.handlers:
+            logging.root.callHandlers(record)
+        elif not testing.watchers and logging.lastResort and record.levelno >= logging.lastResort.level:
+            logging.lastResort.handle(record)  # as another process would; pytest's report has the warnings
+
+
+# A parent that the logging module does not list, rather than `propagate = False`: pytest may add the handler of
+# `caplog` to each listed logger that does not propagate.
+_PARENT: Final = logging.Logger("klamm-gate")
+_PARENT.parent, _PARENT.propagate = logging.root, False
+_PARENT.addHandler(_Gate())
+_lock: Final = threading.Lock()
+_clusters = 0
+
+
+def _divert_asyncio(record: logging.LogRecord) -> bool:
+    """Treat what asyncio logs about a cluster's event loop as a record of klamm."""
+    if record.threadName != THREAD_NAME:
+        return True
+    record.name = "klamm.asyncio"
+    _KLAMM.handle(record)
+    return False
+
+
+@contextmanager
+def separate_log() -> Iterator[None]:
+    """Separate klamm's log until the last cluster of this process has stopped."""
+    global _clusters
+    with _lock:
+        _clusters += 1
+        _KLAMM.parent = _PARENT
+        logging.getLogger("asyncio").addFilter(_divert_asyncio)
+    try:
+        yield
+    finally:
+        with _lock:
+            _clusters -= 1
+            if not _clusters:
+                _KLAMM.parent = logging.root
+                logging.getLogger("asyncio").removeFilter(_divert_asyncio)

@@ -1,0 +1,92 @@
+"""Runs the blocking methods of a cluster for async tests, and passes a task's cancellation on to them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+from collections.abc import Callable
+from contextvars import ContextVar
+from typing import Any, Final, TypeVar
+
+R = TypeVar("R")
+
+
+class Cancellation:
+    """Lets one thread cancel the work for which another one waits. It takes no lock, as gevent may replace those."""
+
+    def __init__(self) -> None:
+        self._callbacks: list[Callable[[], object]] = []
+        self._is_cancelled = False
+
+    def run(self, function: Callable[[], R]) -> R:
+        """Call `function`. The callbacks that it gives to `on_cancel` belong to this object."""
+        token = _CURRENT.set(self)
+        try:
+            return function()
+        finally:
+            _CURRENT.reset(token)
+
+    def add(self, callback: Callable[[], object]) -> None:
+        self._callbacks.append(callback)
+        if self._is_cancelled:
+            self.cancel()
+
+    def cancel(self) -> None:
+        """Call each callback once, also those that are added later."""
+        self._is_cancelled = True
+        while True:
+            try:
+                callback = self._callbacks.pop()
+            except IndexError:
+                return
+            callback()
+
+
+_CURRENT: Final = ContextVar[Cancellation | None]("klamm_cancellation", default=None)
+
+
+def on_cancel(callback: Callable[[], object]) -> None:
+    """Call `callback` if the task that awaits the current call is cancelled. A plain blocking call has no such task."""
+    if (cancellation := _CURRENT.get()) is not None:
+        cancellation.add(callback)
+
+
+async def in_background(function: Callable[[], R], *, is_cleanup: bool = False) -> R:
+    """Call a function on a thread with asyncio and trio, and directly with any other event loop.
+
+    If the task is cancelled, the function's `on_cancel` callbacks run. With `is_cleanup`, the function runs to its end
+    even in a task that is being cancelled.
+    """
+    cancellation = Cancellation()
+    try:
+        if _is_in_asyncio():
+            if is_cleanup:
+                return await asyncio.shield(asyncio.to_thread(function))
+            return await asyncio.to_thread(cancellation.run, function)
+        if (trio := _running_trio()) is None:
+            return function()
+        with trio.CancelScope(shield=is_cleanup):
+            # trio 0.23 has renamed the argument.
+            name = "abandon_on_cancel" if hasattr(trio.from_thread, "check_cancelled") else "cancellable"
+            result: R = await trio.to_thread.run_sync(cancellation.run, function, **{name: True})
+        return result
+    except BaseException as error:
+        if not isinstance(error, Exception):
+            cancellation.cancel()
+        raise
+
+
+def _is_in_asyncio() -> bool:
+    with contextlib.suppress(RuntimeError):
+        return bool(asyncio.get_running_loop())
+    return False
+
+
+def _running_trio() -> Any:
+    """Return the module `trio` if the caller is one of its tasks, else None."""
+    if (trio := sys.modules.get("trio")) is not None:
+        with contextlib.suppress(RuntimeError):
+            trio.lowlevel.current_task()
+            return trio
+    return None

@@ -1,0 +1,47 @@
+"""Cancelling the task of an async call ends that call, and leaves nothing running."""
+
+import asyncio
+import contextlib
+import threading
+
+import pytest
+
+from compat.harness.waiting import wait_until
+from klamm.testing import Cluster, ClusterError
+from klamm.testing.background import Background
+
+
+@pytest.mark.parametrize("has_host", [False, True])
+def test_a_cancelled_wait_ends(monkeypatch, has_host):
+    async def cancel_a_wait():
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(0.05):
+                await cluster.aio.wait(topic="t", timeout="1h")
+
+    monkeypatch.setattr("klamm.testing.prefers_child", has_host)
+    with Cluster(topics=["t"]) as cluster:
+        # asyncio.run returns when the threads of its calls have ended.
+        thread = threading.Thread(target=asyncio.run, args=[cancel_a_wait()])
+        thread.start()
+        thread.join(30)
+        assert not thread.is_alive()
+        assert cluster.records("t") == []
+
+
+def test_a_cancelled_start_stops_the_cluster(monkeypatch):
+    has_begun, is_cancelled, await_start = threading.Event(), threading.Event(), Background._await_start
+    monkeypatch.setattr(
+        Background, "_await_start", lambda self: (has_begun.set(), is_cancelled.wait(30), await_start(self))[-1]
+    )
+
+    async def cancel_the_start():
+        task = asyncio.ensure_future(cluster.__aenter__())
+        await asyncio.to_thread(wait_until, has_begun.is_set)
+        task.cancel()
+        await asyncio.wait([task])
+        is_cancelled.set()
+
+    cluster = Cluster()
+    asyncio.run(cancel_the_start())
+    with pytest.raises(ClusterError, match="not running"):
+        cluster.topics()
