@@ -100,6 +100,11 @@ func (c *Cluster) Reset(ctx context.Context) error {
 	return c.Control(ctx, "reset", nil, nil)
 }
 
+// ResetKeeping is Reset, but keeps some of "users", "acls", "quotas" and "settings" as they are now.
+func (c *Cluster) ResetKeeping(ctx context.Context, kept ...string) error {
+	return c.Control(ctx, "reset", Args{"keep": kept}, nil)
+}
+
 // CreateTopic returns when the topic accepts records.
 func (c *Cluster) CreateTopic(ctx context.Context, topic string, options TopicOptions) error {
 	return c.Control(ctx, "create_topic", Args{
@@ -111,6 +116,11 @@ func (c *Cluster) CreateTopic(ctx context.Context, topic string, options TopicOp
 // WaitForGroup waits until a group is stable with so many members, and reads all its partitions.
 func (c *Cluster) WaitForGroup(ctx context.Context, group string, members int) (Group, error) {
 	return call[Group](ctx, c, "wait", Args{"group": group, "members": members})
+}
+
+// WaitForGroupOnTopic is WaitForGroup for the partitions of one topic, if the members pause others.
+func (c *Cluster) WaitForGroupOnTopic(ctx context.Context, group, topic string, members int) (Group, error) {
+	return call[Group](ctx, c, "wait", Args{"group": group, "topic": topic, "members": members})
 }
 
 // WaitForLag waits until at most so many committed records follow the offsets of a group.

@@ -85,8 +85,10 @@ type Rule struct {
 	// Side is "request" to strike before the request takes effect, or "response", the default.
 	Side string `json:"side,omitempty"`
 	// Error is a name such as "NOT_ENOUGH_REPLICAS". With Forward, the request takes effect nevertheless.
+	// With Whole, the error is for the whole request, not only for the items that match.
 	Error     string        `json:"error,omitempty"`
 	Forward   bool          `json:"forward,omitempty"`
+	Whole     bool          `json:"whole,omitempty"`
 	Delay     time.Duration `json:"-"`
 	Bytes     int           `json:"bytes,omitempty"`
 	BytesPerS int           `json:"bytes_per_s,omitempty"`

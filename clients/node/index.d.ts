@@ -72,16 +72,16 @@ export interface Cluster extends AsyncDisposable {
   readonly console?: string;
   readonly http?: string;
 
-  /** Returns to the state after the start. Clients can stay connected. */
-  reset(options?: Timeout): Promise<void>;
+  /** Returns to the state after the start. Clients can stay connected. `keep` lists what stays as it is now. */
+  reset(options?: { keep?: ("users" | "acls" | "quotas" | "settings")[] } & Timeout): Promise<void>;
   createTopic(
     topic: string,
     options?: { partitions?: number; replicationFactor?: number; config?: Settings } & Timeout,
   ): Promise<void>;
   /** Waits until at most `lag` committed records follow the group's offsets. */
   wait(condition: { group: string; lag: number; topic?: string } & Timeout): Promise<{ group: string; lag: number }>;
-  /** Waits until the group is stable, and reads all its partitions. */
-  wait(condition: { group: string; members?: number } & Timeout): Promise<Group>;
+  /** Waits until the group is stable, and reads all its partitions, or those of `topic`. */
+  wait(condition: { group: string; members?: number; topic?: string } & Timeout): Promise<Group>;
   /** Waits for at least so many committed records; one by default. */
   wait(condition: { topic: string; records?: number } & Timeout): Promise<{ topic: string; records: number }>;
   /** Waits until a rule has applied at least so often; once by default. */
@@ -147,6 +147,8 @@ export interface RuleKeys {
   side?: "request" | "response";
   error?: string | number;
   forward?: boolean;
+  /** The error is for the whole request, not only for the items that match. */
+  whole?: boolean;
   ms?: number;
   bytes?: number;
   bytesPerS?: number;

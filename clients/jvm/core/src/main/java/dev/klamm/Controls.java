@@ -72,6 +72,11 @@ public abstract class Controls {
         call("reset");
     }
 
+    /** Resets the cluster, but keeps some of "users", "acls", "quotas" and "settings" as they are now. */
+    public void resetKeeping(String... kept) {
+        call("reset", "keep", List.of(kept));
+    }
+
     public void createTopic(String topic, int partitions) {
         call("create_topic", "topic", topic, "partitions", partitions);
     }
@@ -83,7 +88,12 @@ public abstract class Controls {
 
     /** Waits until a group is stable with so many members, and reads all its partitions. */
     public void awaitMembers(String group, int members) {
-        call("wait", "group", group, "members", members);
+        awaitMembers(group, null, members);
+    }
+
+    /** Waits until a group is stable with so many members, and reads all partitions of one topic. */
+    public void awaitMembers(String group, String topic, int members) {
+        call("wait", "group", group, "topic", topic, "members", members);
     }
 
     /** Waits until at most so many records follow the committed offsets of a group. */

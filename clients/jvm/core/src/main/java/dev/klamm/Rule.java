@@ -121,6 +121,11 @@ public final class Rule {
         return with("forward", true);
     }
 
+    /** The error is for the whole request, not only for the items that match. */
+    public Rule whole() {
+        return with("whole", true);
+    }
+
     /** The test does not fail if the rule never applies. */
     public Rule optional() {
         return with("optional", true);

@@ -53,6 +53,8 @@ class ControlsTest {
 
     @Test
     void timeAndSnapshots() {
+        assertThrows(RuntimeException.class, () -> klamm.resetKeeping("topics"));
+        klamm.resetKeeping("users", "acls");
         klamm.reset();
         klamm.createTopic("state", 1, 3, Map.of("cleanup.policy", "compact,delete"));
         send("state", new byte[1], new byte[2]);
@@ -81,7 +83,8 @@ class ControlsTest {
         for (Rule rule : List.of(Rule.error("NOT_ENOUGH_REPLICAS").api("Produce").forward(), Rule.loseRequest(),
                 Rule.delay(Duration.ofMillis(5)).onRequest(), Rule.drop().times(0), Rule.count().nth("2+"),
                 Rule.cut(3).node(1).version("9+"), Rule.garble(1).topic("a").partition(0).probability(0.5),
-                Rule.throttle(9).group("a"), Rule.hold().transactionalId("a"))) {
+                Rule.throttle(9).group("a"), Rule.hold().transactionalId("a"),
+                Rule.error("NOT_ENOUGH_REPLICAS").topic("a").whole())) {
             klamm.fault(rule.clientId("nobody").optional());
         }
         klamm.clearFaults();
@@ -97,6 +100,7 @@ class ControlsTest {
         var script = thread.submit(() -> {
             send("orders", new byte[1]);
             klamm.within(Duration.ofMinutes(1)).awaitMembers("billing", 1);
+            klamm.awaitMembers("billing", "orders", 1);
             klamm.awaitLag("billing", 0);
             assertTrue(klamm.rebalance("billing") > 1);
             klamm.expel("billing");
