@@ -1,6 +1,8 @@
 """Each `python -m compat.NAME` that a page of any release names is still a command, in whichever folder it is."""
 
 import importlib.util
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -23,3 +25,9 @@ def test_command_resolves(name):
         spec = importlib.util.find_spec(f"compat.{name}.__main__")
         assert spec is not None, "the package has no __main__.py"
     assert is_package or '__name__ == "__main__"' in Path(spec.origin).read_text(encoding="utf-8")
+
+
+def test_pytest_finds_a_former_path():
+    command = [sys.executable, "-m", "pytest", "--collect-only", "compat/test_waiting.py"]
+    done = subprocess.run(command, cwd=Path(__file__).parents[1], capture_output=True, text=True, check=False)
+    assert "compat/harness/test_waiting.py" in done.stdout, done.stdout + done.stderr

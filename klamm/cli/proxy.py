@@ -91,6 +91,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    from klamm.faults.reach import never_matches
     from klamm.faults.rules import RuleError
     from klamm.proxy.trace import TraceError
     from klamm.server.config.values import ConfigError
@@ -108,6 +109,9 @@ def run(args: argparse.Namespace) -> int:
         if args.record and has_other_data(args.record, is_trace):
             raise ConfigError("--record", args.record, "a new file, or an earlier trace; this file has other data")
         listen, to, rules = parse_address(args.listen), parse_address(args.to), _rules(args)
+        for rule in rules:
+            if reason := never_matches(rule):
+                print(f"klamm: warning: the fault rule {rule.name} can never match: {reason}", file=sys.stderr)
         args.node_ports = _ports(args.node_ports)
         prepare_ready_file(args.ready_file)
         return _serve(_run_proxy(args, listen, to, rules, access))
@@ -120,7 +124,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _check_options(args: argparse.Namespace) -> None:
-    """Raises RuleError for an option that would have no effect."""
+    """Drop each option that has no effect, with a warning. Raises RuleError for an invalid or contradictory one."""
     from klamm.faults.rules import RuleError
 
     def option(name: str) -> str:
@@ -129,17 +133,23 @@ def _check_options(args: argparse.Namespace) -> None:
     def command(action: str | None) -> str:
         return f"klamm proxy {action or '--listen'}"
 
+    def ignore(name: str, reason: str) -> None:
+        if name == "command_config":  # without it, the connection would lack the protection that was asked for
+            raise RuleError(f"{option(name)} {reason}")
+        print(f"klamm: warning: {option(name)} is ignored: it {reason}", file=sys.stderr)
+        setattr(args, name, False if getattr(args, name) is True else None)
+
     names = dict.fromkeys(name for options in _OPTIONS.values() for name in options)
     given = [name for name in names if getattr(args, name) is not None and getattr(args, name) is not False]
     for name in given:
         if name not in _OPTIONS[args.action]:
             others = " and ".join(command(action) for action, options in _OPTIONS.items() if name in options)
-            raise RuleError(f"{option(name)} is an option of {others}, not of {command(args.action)}")
-        if getattr(args, name) == "":
+            ignore(name, f"is an option of {others}, not of {command(args.action)}")
+        elif getattr(args, name) == "":
             raise RuleError(f"{option(name)} must not be empty")
-        if name in _REQUIRES and set(_REQUIRES[name]).isdisjoint(given):
-            raise RuleError(f"{option(name)} requires {' or '.join(map(option, _REQUIRES[name]))}")
-        if name in _TLS and "command_config" in given:
+        elif name in _REQUIRES and set(_REQUIRES[name]).isdisjoint(given):
+            ignore(name, f"requires {' or '.join(map(option, _REQUIRES[name]))}")
+        elif name in _TLS and "command_config" in given:
             raise RuleError(f"{option(name)} cannot be combined with --command-config: put its settings into that file")
     if args.action == "show" and args.show == "none":
         raise RuleError("klamm proxy show requires --show summary or --show full")

@@ -245,6 +245,9 @@ async def _run(args: argparse.Namespace) -> int:
             f"{_STOP_ON_CLOSE}: the standard input must be a pipe that the program that starts klamm keeps open"
         )
     spec = read_spec(args)
+    if args.memory and args.data_dir:
+        log.warning("--data-dir is ignored with --memory: all data is lost when klamm stops")
+        spec = spec._replace(data_dir=None)
     if spec.faults and spec.control is False:
         from klamm.faults.rules import broker_rules
 

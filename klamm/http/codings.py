@@ -8,6 +8,8 @@ from typing import Final
 
 GZIP: Final = "gzip"
 CODINGS: Final = (GZIP, "deflate")
+_PLAIN: Final = ("", "identity", "none", "binary", "8bit", "utf-8", "utf8", "us-ascii", "iso-8859-1")
+"""Some clients put their character set or transfer encoding into the header."""
 _GZIP_FORMAT: Final = 16 + zlib.MAX_WBITS
 _INPUT_BYTES: Final = 8192
 _OUTPUT_BYTES: Final = 65536
@@ -16,7 +18,7 @@ _OUTPUT_BYTES: Final = 65536
 def coding_of(header: str) -> str:
     """The value of `Content-Encoding` in its usual spelling; "" for a plain body."""
     names = [name.strip().removeprefix("x-") for name in header.lower().split(",")]
-    return ", ".join(name for name in names if name not in ("", "identity"))
+    return ", ".join(name for name in names if name not in _PLAIN)
 
 
 def inflated(body: bytes, coding: str) -> Iterator[bytes]:

@@ -197,18 +197,12 @@ def test_a_reader_that_has_gone_does_not_stop_the_traffic(cluster: Cluster, tmp_
         (["--listen", ":0", "--to", "b:1", "--fault", "do=explode"], "do must be one of"),
         (["--listen", ":0", "--to", "b:1", "--node-ports", "x"], "--node-ports must be a range"),
         (["--listen", ":0", "--to", "b:1", "--node-ports", "65535-65536"], "--node-ports must be a range"),
-        (["--listen", ":0", "--to", "b:1", "--pace"], "--pace is an option of klamm proxy replay, not"),
-        (["--listen", ":0", "--to", "b:1", "--record-secrets"], "--record-secrets requires --record"),
-        (["--listen", ":0", "--to", "b:1", "--seed", "0"], "--seed requires --rules or --fault"),
-        (["--listen", ":0", "--to", "b:1", "--tls-key", "k"], "--tls-key requires --tls-cert"),
         (["--listen", ":0", "--to", "b:1", "--tls-ca", ""], "--tls-ca must not be empty"),
         (["--listen", ":0", "--to", "b:1", "--tls-ca", "/absent"], "--tls-ca: '/absent'"),
         (["--listen", ":0", "--to", "b:1", "--tls-ca", "/dev/null"], "--tls-ca: '/dev/null'"),
         (["--listen", ":0", "--to", "b:1", "--tls-cert", __file__], "--tls-cert: "),
-        (["replay", "t", "--fault", "do=drop"], "--fault is an option of klamm proxy --listen, not"),
         (["replay", "t", "--timeout", "0"], "--timeout must be"),
         (["replay", "t", "--tls", "--command-config", "c"], "--tls cannot be combined"),
-        (["show", "t", "--to", "b:1"], "--to is an option of klamm proxy --listen and klamm proxy replay, not"),
         (["show", "t", "--show", "none"], "requires --show summary"),
         (["replay"], "replay requires a trace"),
         (["replay", __file__], "line 1"),
@@ -218,6 +212,19 @@ def test_refused(arguments: list[str], word: str, capsys: pytest.CaptureFixture[
     status, _, err = run(*arguments, capsys=capsys)
     assert status == 2
     assert word in err
+
+
+@pytest.mark.posix("a test cannot send Ctrl-C to one child")
+def test_options_without_effect_get_a_warning(cluster: Cluster, tmp_path: Path, capsys) -> None:
+    trace, idle = str(tmp_path / "a.trace"), ["--pace", "--tls-key", "absent", "--fault", "api=Fetch,group=g,do=drop"]
+    proxy = ProxyProcess(tmp_path, cluster.bootstrap_servers, "--record", trace, *idle)
+    assert ask(proxy.address).error_code == 0
+    _, err = proxy.stop()
+    assert "--pace is ignored: it is an option of klamm proxy replay, not" in err
+    assert "--tls-key is ignored: it requires --tls-cert" in err
+    assert "can never match: no Fetch request names a group" in err
+    status, out, err = run("show", trace, "--to", "no address", capsys=capsys)
+    assert (status, "ListGroups" in out, "--to is ignored" in err) == (0, True, True)
 
 
 def test_a_file_that_is_not_there(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -143,7 +143,6 @@ def test_topics_outlive_a_kill(tmp_path: Path) -> None:
         (["--brokers", "0"], ["--brokers", "at least one"]),
         (["--brokers", "3", "--override", "node.id=4"], ["node.id", "klamm chooses it"]),
         (["--controllers", "3"], ["--brokers"]),
-        (["--memory", "--data-dir", "d"], ["--memory cannot be combined with --data-dir"]),
         (["a.properties", "--config", "b.properties"], ["a.properties", "b.properties"]),
         (["--spec", os.devnull], ["--spec", "line 1"]),
         (["--brokers", "3", "--feature", "share.version=9"], ["share.version=9"]),
@@ -157,6 +156,15 @@ def test_what_is_wrong_is_told_by_name(arguments, words, tmp_path, monkeypatch):
     assert all(word in failed.stderr for word in words), failed.stderr
     assert "Traceback" not in failed.stderr
     assert len(failed.stderr.splitlines()) == 1
+
+
+def test_options_without_effect_get_a_warning(tmp_path: Path) -> None:
+    with started(tmp_path, "--memory", "--data-dir", "d", "--fault", "api=Fetch,group=g,do=drop") as (process, _):
+        process.kill()
+        log = process.stderr.read()
+    assert "--data-dir is ignored with --memory" in log
+    assert "can never match: no Fetch request names a group" in log
+    assert not (tmp_path / "d").exists()
 
 
 def test_the_sources_of_settings_and_the_log_as_json(tmp_path: Path) -> None:

@@ -42,6 +42,8 @@ def test_topics_from_creation_to_deletion(cluster: Cluster, capsys: pytest.Captu
     assert [(one["index"], one["leader_id"], one["isr"]) for one in topic["partitions"]] == [(0, 1, [1]), (1, 1, [1])]
     status, out = run("describe")
     assert (status, out.count("cleanup.policy=compact"), out.count("in sync")) == (0, 2, 2)
+    table = ["  partition  leader  replicas  in sync", "  0          1       1         1"]
+    assert run("describe", "orders", "--no-offsets")[1].splitlines()[3:5] == table
     assert run("create", "orders", "--if-not-exists") == (0, "orders: exists already, 2 partitions, 1 replica\n")
     assert run("delete", "orders", "payments") == (0, "orders: deleted\npayments: deleted\n")
     assert run("delete", "orders", "--if-exists")[0] == 0

@@ -453,3 +453,10 @@ def test_pipeline_order() -> None:
     assert events == ["first", "second"]
     assert handler(Request("GET", "/first")) == Response(403)
     assert events == ["first", "second", "first"]
+
+
+def test_a_character_set_as_content_encoding_is_no_compression(site: Site) -> None:
+    connection, _ = connected(FakeClock(), site)
+    site.respond = lambda request: Response(204)
+    connection.data_received(compressed("UTF-8", b"plain"))
+    assert [request.body for request in site.requests] == [b"plain"]

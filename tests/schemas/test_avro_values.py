@@ -1,6 +1,8 @@
 """The JSON forms of Avro values. The bytes are worked out from Avro's specification."""
 
 import json
+import subprocess
+import sys
 from contextlib import suppress
 
 import pytest
@@ -99,6 +101,16 @@ def test_both_forms_give_the_same_bytes_again(schema, data, readable, plain):
 )
 def test_further_forms_of_the_rest_api(schema, text, data):
     assert avro(schema).write(text, is_standard=True) == bytes.fromhex(data)
+
+
+def test_a_decimal_of_digits_that_is_read_as_bytes_gets_one_warning():
+    """The warning comes once in a process, so this needs a new one."""
+    code = "from tests.schemas.test_avro_values import *; import sys\nfor text in sys.argv[1:]: "
+    code += "print(text, file=sys.stderr); avro(DECIMAL).write(text, is_standard=True)"
+    texts = ["12", '"12.00"', '"ab"', '"12"', '"13"']
+    done = subprocess.run([sys.executable, "-c", code, *texts], capture_output=True, text=True, check=True)
+    lines = [line if line in texts else line[:15] for line in done.stderr.splitlines()]
+    assert lines == [*texts[:4], "an Avro decimal", texts[4]]
 
 
 @pytest.mark.parametrize(

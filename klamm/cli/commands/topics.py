@@ -50,6 +50,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     create.add_argument("--if-not-exists", action="store_true", help="succeed if a topic exists, without changing it")
     describe = add("describe", _describe, "show settings, and the replicas and offsets of each partition")
     describe.add_argument("topics", metavar="TOPIC", nargs="*", help="name of a topic (default: all)")
+    describe.add_argument("--no-offsets", action="store_true", help="leave out the start and end of each partition")
     alter = add("alter-config", _alter_config, "change settings of topics")
     for sub, names in ((create, ("-c", "--config")), (alter, ("-s", "--set"))):
         sub.add_argument(
@@ -86,11 +87,12 @@ def _describe(client: Client, args: argparse.Namespace) -> None:
     described = client.run(topics.list_topics(dict.fromkeys(args.topics) or None))
     described = [topic for topic in described if args.topics or not topic.is_internal]
     client.run(topics.add_config(described))
-    ranges = client.run(log_ranges([(t.name, one.index) for t in described for one in t.partitions], is_partial=True))
     rows = [_row(topic) for topic in described]
-    for row in rows:
-        for one in row["partitions"]:
-            one["start_offset"], one["end_offset"] = ranges.get((row["name"], one["index"]), (None, None))
+    if not args.no_offsets:
+        partitions = {(row["name"], one["index"]): one for row in rows for one in row["partitions"]}
+        ranges = client.run(log_ranges(partitions, is_partial=True))
+        for partition, one in partitions.items():
+            one["start_offset"], one["end_offset"] = ranges.get(partition, (None, None))
     if args.json:
         show(args, rows)
         return
@@ -104,7 +106,7 @@ def _describe(client: Client, args: argparse.Namespace) -> None:
 def _partition_cells(one: Row) -> Row:
     leader = one["leader_id"] if one["leader_id"] >= 0 else "none"
     cells = {"partition": one["index"], "leader": leader, "replicas": one["replicas"], "in_sync": one["isr"]}
-    return cells | {"start": one["start_offset"], "end": one["end_offset"]}
+    return cells | {name: one[f"{name}_offset"] for name in ("start", "end") if f"{name}_offset" in one}
 
 
 def _create(client: Client, args: argparse.Namespace) -> int:

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import logging
+from functools import cache
 from typing import Any, Final, Literal
 
 from klamm.schemas.avro import logical
 from klamm.schemas.avro.schema import AvroSchema
 from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
 from klamm.schemas.values import MismatchError, expected, real_number, whole_number
+
+log = logging.getLogger(__name__)
 
 Decimals = Literal["number", "bytes", "either"]
 """What a text for a decimal is."""
@@ -163,6 +167,8 @@ def _from_text(schema: AvroSchema, text: str, meaning: str, decimals: Decimals, 
     if meaning == "decimal" and decimals != "bytes":
         if decimals == "number" or not logical.is_decimal_bytes(schema, text):
             return logical.decimal_bytes(schema, text)
+        if text.removeprefix("-").isdecimal():
+            _warn_of_digits()
     elif meaning == "uuid" and is_lenient and len(text) != schema.size:
         return logical.uuid_bytes(text)
     elif kind in _BITS and meaning and is_lenient:
@@ -177,3 +183,13 @@ def _from_text(schema: AvroSchema, text: str, meaning: str, decimals: Decimals, 
         return text.encode("latin-1")
     except UnicodeEncodeError:
         raise expected("bytes, with characters up to \\u00ff", text) from None
+
+
+@cache
+def _warn_of_digits() -> None:
+    """Warn once for each process, and without the value, which may be private."""
+    log.warning(
+        "an Avro decimal was sent as a string of digits, and is read as its bytes, as Confluent's REST Proxy does: "
+        'with a scale of 2, "12" is 125.94. To send the amount 12, use the number 12 or the string "12.00". '
+        "This is logged only once"
+    )
