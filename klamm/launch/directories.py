@@ -24,6 +24,7 @@ from klamm.launch.settings_sources import read_properties
 from klamm.log.dirs import meta_properties
 from klamm.log.disk.disk import LockedError, ReadOnlyDisk, RealDisk
 from klamm.log.disk.log_dir import LOCK
+from klamm.log.log_config import is_true
 from klamm.metadata.raft.history import QuorumHistory, quorum_records
 from klamm.metadata.raft.voters import ReplicaKey, Voter, VoterSet
 from klamm.metadata.snapshot_file import decode_snapshot, file_name, find_snapshots
@@ -33,7 +34,6 @@ from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.local_cluster import AUTO_JOIN, CONTROLLER_ID_FIRST
 from klamm.server.config.profiles import CONTROLLER
 from klamm.server.config.properties import Property, escape_value
-from klamm.server.config.values import is_true
 from klamm.server.formatting import format_directories, parse_initial_controllers
 from klamm.system import real_time
 from klamm.system.paths import absolute

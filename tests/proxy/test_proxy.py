@@ -334,7 +334,7 @@ def test_the_answer_is_the_servers_but_for_addresses(proxied: Starting, cluster:
             assert told == there
 
 
-def test_an_unexpected_error_closes_the_connection_and_is_shown(proxied, monkeypatch):
+def test_an_unexpected_error_closes_the_connection_and_is_logged(proxied, monkeypatch, caplog):
     async def connect(*arguments):
         raise ZeroDivisionError
 
@@ -343,4 +343,4 @@ def test_an_unexpected_error_closes_the_connection_and_is_shown(proxied, monkeyp
     host, _, port = running.address.rpartition(":")
     with socket.create_connection((host, int(port)), timeout=30) as client:
         assert client.recv(1) == b""
-    assert "ZeroDivisionError" in "".join(running.shown)
+    assert "ZeroDivisionError" in caplog.text

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from klamm.server.config.values import ConfigError, is_true
+from klamm.log.log_config import is_true
+from klamm.server.config.values import ConfigError
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from klamm.metadata.controller.hash_order import in_hash_order
 from klamm.server.config.definitions import CLIENT_METRICS, GROUP, TOPIC, definitions
 from klamm.server.config.keys import Value
 from klamm.server.config.layers import Layers, group_bounds, resource_values
-from klamm.server.config.values import ConfigError, invalid_value, is_true, parse, split_list
+from klamm.server.config.values import ConfigError, invalid_value, parse, split_list
 
 _SESSIONS: Final = tuple(
     (f"{group}.session.timeout.ms", f"{group}.heartbeat.interval.ms") for group in ("consumer", "share", "streams")

@@ -99,11 +99,6 @@ def split_list(text: str) -> tuple[str, ...]:
     return tuple(_COMMA.split(text)) if text else ()
 
 
-def is_true(text: str | None) -> bool:
-    """Read the text of a boolean setting as `parse` does: " True" is true. None is false."""
-    return (text or "").strip(_TRIM).lower() == "true"
-
-
 def parse(key: ConfigKey, text: str) -> Value:
     """Parse and check `text`. Raises ConfigError."""
     value = split_list(text) if key.type == LIST else _convert(key, text.strip(_TRIM))
