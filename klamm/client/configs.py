@@ -12,6 +12,7 @@ from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConf
 
 TOPIC: Final = 2
 BROKER: Final = 4
+BROKER_LOGGER: Final = 8
 """Resource types. A broker's name is its id, or empty for the default of all brokers."""
 SOURCES: Final = {
     1: "DYNAMIC_TOPIC_CONFIG",
@@ -62,4 +63,4 @@ def alter_configs(
 
 def _destination(resource_type: int, name: str) -> int:
     """A broker serves requests for its own settings only."""
-    return int(name) if resource_type == BROKER and name else ANY_BROKER
+    return int(name) if resource_type in (BROKER, BROKER_LOGGER) and name else ANY_BROKER

@@ -30,12 +30,12 @@ def add_voter(cluster_id: str, node_id: int, directory_id: str, listener: tuple[
     yield from _change(request, [errors.DUPLICATE_VOTER])
 
 
-def remove_voter(cluster_id: str, node_id: int, directory_id: str) -> Operation[None]:
-    """It may be removed already."""
+def remove_voter(cluster_id: str, node_id: int, directory_id: str) -> Operation[bool]:
+    """Remove a voter. Returns False if it was removed already."""
     request = RemoveRaftVoterRequest(
         cluster_id=cluster_id, voter_id=node_id, voter_directory_id=uuid_bytes(directory_id)
     )
-    yield from _change(request, [errors.VOTER_NOT_FOUND])
+    return (yield from _change(request, [errors.VOTER_NOT_FOUND]))
 
 
 def unregister_broker(node_id: int) -> Operation[None]:
@@ -48,7 +48,9 @@ def unregister_controller(node_id: int) -> Operation[None]:
     yield from _change(UnregisterControllerRequest(controller_id=node_id), [errors.CONTROLLER_ID_NOT_REGISTERED])
 
 
-def _change(request: Message, if_done: Collection[int]) -> Operation[None]:
+def _change(request: Message, if_done: Collection[int]) -> Operation[bool]:
     response = yield Send(ANY_BROKER, request)
-    if response.error_code not in if_done:
-        check(response)
+    if response.error_code in if_done:
+        return False
+    check(response)
+    return True

@@ -54,22 +54,21 @@ def cache_lock(name: str) -> Iterator[None]:
 
 def resolved(name: str, pom: bytes) -> list[Path]:
     """The jars that `pom` depends on, kept under `name`. RuntimeError if they are not there and Maven fails."""
-    digest = hashlib.sha256(pom).hexdigest()
     place = cache_dir() / name
     with cache_lock(name):
-        if not _is_current(place, digest):
-            _resolve(pom, place, digest)
+        if not is_resolved(name, pom):
+            _resolve(pom, place)
     return sorted(place.glob("*.jar"))
 
 
-def _is_current(place: Path, digest: str) -> bool:
+def is_resolved(name: str, pom: bytes) -> bool:
     try:
-        return (place / _STAMP).read_text() == digest
+        return (cache_dir() / name / _STAMP).read_text() == hashlib.sha256(pom).hexdigest()
     except FileNotFoundError:
         return False
 
 
-def _resolve(pom: bytes, place: Path, digest: str) -> None:
+def _resolve(pom: bytes, place: Path) -> None:
     if place.exists() and not (place / _STAMP).exists():
         raise RuntimeError(f"{place} exists, but is not from this cache; move it, or set KLAMM_CACHE to another folder")
     maven = program("mvn")
@@ -92,7 +91,7 @@ def _resolve(pom: bytes, place: Path, digest: str) -> None:
         if done.returncode != 0:
             cause = (done.stdout + done.stderr).partition("-> [Help 1]")[0].strip()
             raise RuntimeError(f"Maven could not resolve {place.name}:\n{cause[-4000:]}")
-        (fresh / _STAMP).write_text(digest)
+        (fresh / _STAMP).write_text(hashlib.sha256(pom).hexdigest())
         if place.exists():
             shutil.rmtree(place)
         fresh.rename(place)

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from klamm.engine import releases
-from klamm.engine.cache import resolved
+from klamm.engine.cache import is_resolved, resolved
 from klamm.kproto.release import KAFKA_VERSION
 
 _SERVER_JAR: Final = re.compile(r"kafka_2\.[0-9]+-([0-9]+\.[0-9]+\.[0-9]+(?:-SNAPSHOT|-ccs)?)\.jar")
@@ -53,6 +53,14 @@ class Installation:
             raise ValueError(f"cannot get the jars of Kafka {version}: {error}") from None
         return cls(version, tuple(jars), java)
 
+    @staticmethod
+    def check_release(release: str) -> None:
+        """Raise ValueError if `of_release` would fail for lack of Java or Maven."""
+        version = releases.version_of(release)
+        java_for(version)
+        if not is_resolved(*_jar_set(version)) and shutil.which("mvn") is None:
+            raise ValueError(f"the jars of Kafka {version} are not in the cache, and Maven (mvn) is not on the path")
+
     def java(
         self, main_class: str, *arguments: str, log4j: Path | None = None, heap: str = "512m",
         options: Sequence[str] = (),
@@ -67,7 +75,11 @@ class Installation:
 
 def server_jars(version: str) -> list[Path]:
     """From the cache. Raises RuntimeError if they are not there and Maven fails."""
-    return resolved(f"kafka-server-{version}", releases.pom_of(version))
+    return resolved(*_jar_set(version))
+
+
+def _jar_set(version: str) -> tuple[str, bytes]:
+    return f"kafka-server-{version}", releases.pom_of(version)
 
 
 def log4j_settings(target: str, level: str, release: str = KAFKA_VERSION, **levels: str) -> str:

@@ -37,6 +37,17 @@ def commands(node: NewNode, wishes: Wishes, cluster_id: str) -> list[str]:
     ]
 
 
+def missing_programs(wishes: Wishes) -> list[str]:
+    """Return what `ensure_running` needs and this machine lacks. It downloads nothing."""
+    if wishes.engine != KAFKA or wishes.installation is not None:
+        return []
+    try:
+        Installation.check_release(wishes.release or KAFKA_VERSION)
+    except ValueError as error:
+        return [f"--start cannot start the new nodes: {error}"]
+    return []
+
+
 def ensure_running(node: NewNode, wishes: Wishes, cluster_id: str) -> None:
     """Format and start the node unless it runs. Does not wait for it. Raises ValueError, OSError."""
     folder = node.config.parent

@@ -9,6 +9,7 @@ from klamm.client import configs
 from klamm.client.cluster import BROKER, ClusterState, PartitionState
 from klamm.client.operation import ANY_BROKER, Operation, Send, check
 from klamm.handover.wishes import KAFKA, KLAMM
+from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.release import KAFKA_VERSION
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
     from klamm.kproto.messages.api_versions import ApiVersionsResponse
 
 ENGINE_NAMES: Final = {KAFKA: "Kafka", KLAMM: "klamm"}
+OTHER: Final = "other"
+"""The engine of a node that is not known to be Kafka, or a klamm that can take part in a hand-over."""
 _REQUEST: Final = ApiVersionsRequest(client_software_name=features.ASKING_SOFTWARE, client_software_version="1")
 
 
@@ -29,15 +32,41 @@ class Software(NamedTuple):
     """Such as "klamm" or "Kafka 4.4"."""
 
 
+EARLIER_KLAMM: Final = Software(OTHER, "an earlier klamm")
+
+
 def software_of(client: Client, state: ClusterState, timeout_s: float) -> dict[int, Software]:
-    """Node -> what it runs, for the nodes that respond. Raises KafkaError."""
+    """Return what each node runs, for the nodes that respond. Raises KafkaError.
+
+    A klamm names itself in ApiVersions. One before 0.2 does not, so a broker only counts as Kafka if it has Kafka's
+    loggers. A separate controller cannot be asked for them, and counts as Kafka unless a broker is an earlier klamm.
+    """
     responses = {}
     for node in state.nodes:
         if len(state.nodes) == 1:  # also behind an address that it does not advertise
             responses[node.node_id] = client.run(_versions())
         elif node.address and not node.is_fenced and not node.is_silent:
             responses[node.node_id] = client.probe(node.address, _REQUEST, timeout_s, is_broker=BROKER in node.roles)
-    return {node_id: _software(one) for node_id, one in responses.items() if one is not None and not one.error_code}
+    found = {node_id: _software(one) for node_id, one in responses.items() if one is not None and not one.error_code}
+    unnamed = [node for node in state.nodes if node.node_id in found and found[node.node_id].engine == KAFKA]
+    for node in sorted(unnamed, key=lambda node: BROKER not in node.roles):
+        if BROKER not in node.roles:
+            found[node.node_id] = EARLIER_KLAMM if EARLIER_KLAMM in found.values() else found[node.node_id]
+            continue
+        try:
+            found[node.node_id] = client.run(_by_loggers(node.node_id, found[node.node_id]))
+        except KafkaError as error:
+            if error.code == errors.CLUSTER_AUTHORIZATION_FAILED:  # the name is good enough for a status
+                found[node.node_id] = found[node.node_id]._replace(engine=OTHER)
+            else:
+                del found[node.node_id]
+    return found
+
+
+def _by_loggers(node_id: int, kafka: Software) -> Operation[Software]:
+    described = yield from configs.describe_configs(configs.BROKER_LOGGER, [str(node_id)])
+    packages = {row.name.partition(".")[0] for row in described.get(str(node_id), ())}
+    return EARLIER_KLAMM if "klamm" in packages else kafka if "kafka" in packages else Software(OTHER, "unknown")
 
 
 def _software(response: ApiVersionsResponse) -> Software:

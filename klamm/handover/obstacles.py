@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.client import configs, topics
 from klamm.client.cluster import BROKER, ClusterState
 from klamm.client.operation import FindLeaders, Operation, Send, check
-from klamm.handover import members, throttle
+from klamm.handover import local_nodes, members, throttle
+from klamm.handover.cordons import CORDONED
 from klamm.handover.members import counted, nodes_text
 from klamm.handover.node_settings import INTERNAL_TOPICS
 from klamm.handover.plan import Plan, bytes_to_copy, settings_of
@@ -28,7 +29,6 @@ from klamm.system.trees import disk_space
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
 
-CORDONED: Final = "cordoned.log.dirs"
 _KEEPING_DATA: Final = (
     "authorizer.class.name", "log.cleanup.policy", "log.retention.bytes", "log.retention.hours",
     "log.retention.minutes", "log.retention.ms", "offsets.retention.minutes",
@@ -43,6 +43,11 @@ _NAMES_MAX: Final = 3
 
 def before_start(client: Client, plan: Plan, wishes: Wishes, *, is_throttled: bool) -> list[str]:
     """All that shows without the new nodes. Raises KafkaError."""
+    if plan.strangers:
+        return [
+            f"cannot hand over with {nodes_text(plan.strangers, plan.software)}: each node must be Kafka, or klamm 0.2 "
+            "or newer without a limit for ApiVersions in --api-versions. Upgrade or restart it first"
+        ]
     if plan.unknown:
         return [f"no response from {nodes_text(plan.unknown)}: start it, or move its replicas and unregister it"]
     if not plan.old:
@@ -57,6 +62,7 @@ def before_start(client: Client, plan: Plan, wishes: Wishes, *, is_throttled: bo
         *client.run(_hidden_topics(plan)),
         *_replicas(plan, wishes, of_topics),
         *_local_disks(plan, wishes),
+        *(local_nodes.missing_programs(wishes) if wishes.is_local and plan.nodes else ()),
     ]
     if not plan.is_resumed and throttle.MARK not in plan.defaults:
         obstacles += client.run(_others_work(plan, of_old, is_throttled))
@@ -201,7 +207,7 @@ def after_joining(plan: Plan, state: ClusterState, lacking: Mapping[int, int]) -
                     f"{topic} has {counted(counts[topic], 'partition')}, but {name} has {key}={new.get(key)}, so it "
                     f"would look for the wrong coordinators: set it to {counts[topic]}, and restart the broker"
                 )
-        if new.get(CORDONED) == "*":
+        if new.get(CORDONED) == "*" and node.node_id not in plan.own_cordons:
             obstacles.append(f"{name} accepts no partitions: delete its {CORDONED} with kafka-configs")
         response: Any = yield Send(node.node_id, DescribeLogDirsRequest(topics=[]))
         check(response)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.client import configs, topics
 from klamm.client.cluster import BROKER, CONTROLLER, ClusterState, describe_cluster
 from klamm.client.operation import Operation
-from klamm.handover import members, new_nodes
+from klamm.handover import cordons, members, new_nodes
 from klamm.handover.folder import addresses_in
 from klamm.handover.members import Software, nodes_text
 from klamm.handover.placement import place
@@ -65,6 +65,17 @@ class Plan:
     def staying(self) -> set[int]:
         return self.racks.keys() | self.controllers.keys()
 
+    @property
+    def strangers(self) -> set[int]:
+        """The nodes that are neither Kafka nor a klamm that can take part."""
+        return {node_id for node_id, one in self.software.items() if one.engine == members.OTHER}
+
+    @property
+    def own_cordons(self) -> set[int]:
+        """The staying brokers whose cordon, if they have one, was set by this hand-over or by an earlier one."""
+        written = {node.node_id for node in self.nodes if not node.settings.get(cordons.CORDONED)}
+        return self.racks.keys() & (written | features.leaving_ids(self.defaults))
+
 
 def make_plan(client: Client, wishes: Wishes) -> Plan:
     """Raises KafkaError; ValueError and OSError for the folder."""
@@ -72,6 +83,8 @@ def make_plan(client: Client, wishes: Wishes) -> Plan:
     software = members.software_of(client, state, _PROBE_TIMEOUT_S)
     levels, defaults = client.run(members.feature_levels()), client.run(members.default_settings())
     plan = Plan(state, software, levels, defaults, Design(state.cluster_id))
+    if plan.strangers:
+        return plan
     plan.nodes = new_nodes.read(wishes, state.cluster_id)
     written, present = {node.node_id for node in plan.nodes}, {node.node_id for node in state.nodes}
     if written and written.isdisjoint(present) and min(written) < max(present):
@@ -83,6 +96,8 @@ def make_plan(client: Client, wishes: Wishes) -> Plan:
     if not marked.isdisjoint(staying):  # the marks of a hand-over in the other direction, which this one undoes
         marked = set()
     plan.old, plan.is_resumed = marked | (software.keys() - staying), bool(marked or written)
+    if staying and staying.isdisjoint(joining := cordons.joining_ids(defaults)):
+        plan.old |= joining  # this undoes a hand-over after its first step, and the new nodes may be stopped
     in_use = members.voter_ids(state) | {node.node_id for node in state.nodes if BROKER in node.roles}
     plan.unknown = in_use - plan.old - staying
     if not plan.old or plan.unknown:

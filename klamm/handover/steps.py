@@ -14,7 +14,7 @@ from klamm.client import configs, membership, topics
 from klamm.client.blocking import BlockingClock, Refused, failure_text
 from klamm.client.cluster import BROKER, ClusterState, QuorumReplica, describe_cluster
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
-from klamm.handover import folder, members, new_nodes, obstacles, throttle
+from klamm.handover import cordons, folder, members, new_nodes, obstacles, throttle
 from klamm.handover.members import counted, nodes_text, partitions_on, serving_brokers
 from klamm.handover.plan import Plan, bytes_to_copy, make_plan, next_moves, replica_sizes
 from klamm.handover.wishes import KAFKA, Wishes
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 
-CHECK, JOIN, REPLICAS, CONTROLLERS, LEAVE = "check", "join", "replicas", "controllers", "leave"
+JOIN, REPLICAS, CONTROLLERS, LEAVE = "join", "replicas", "controllers", "leave"
 STEPS: Final = (JOIN, REPLICAS, CONTROLLERS, LEAVE)
 MOVING_MAX: Final = 500
 """Partitions that move at the same time."""
@@ -86,7 +86,7 @@ class HandOver:
         self._client: Client | None = None
         self._throttled: set[str] = set()
         self._targets: dict[TopicPartition, list[int]] = {}
-        self._cordoned: set[int] = set()
+        self._cordons: dict[int, bool] = {}
         self._removed: set[int] = set()
         self._heard_s: dict[int, float] = {}
         self._samples: deque[tuple[float, int]] = deque()
@@ -133,14 +133,39 @@ class HandOver:
     # -- join
 
     def _join(self) -> None:
+        if self._is_reversible:
+            self._until(lambda: self.client.run(cordons.mark_joining(node.node_id for node in self.plan.nodes)))
         if self._wishes.is_local:
             self._start_nodes(self.plan.nodes)
-        state = self._repeat(self._await_members)
+        state = self._repeat(self._admit_members)
         self.addresses = [node.address for node in state.nodes if node.node_id in self.plan.racks]
         self.close()
         self._servers = self.addresses  # an old broker may end, or fall behind with the metadata
         if reasons := self._repeat(self._check_members):
             raise Stopped(*reasons)
+
+    @property
+    def _is_reversible(self) -> bool:
+        """Whether no run has begun to move partitions, so that the user may still give up."""
+        return not features.leaving_ids(self.plan.defaults)
+
+    def _admit_members(self, state: ClusterState) -> ClusterState:
+        """Cordon each new broker as soon as it serves, and wait for the other new nodes."""
+        if self._is_reversible:
+            self._set_cordons(self.plan.own_cordons.intersection(serving_brokers(state)), is_on=True)
+        return self._await_members(state)
+
+    def _set_cordons(self, node_ids: Collection[int], *, is_on: bool) -> None:
+        """Raises Waiting until the controller knows of the change."""
+        if not cordons.are_supported(self.plan.levels):
+            return
+        for node_id in node_ids:
+            if self._cordons.get(node_id) != is_on:
+                self.client.run(cordons.cordon(node_id, is_on=is_on))
+                self._cordons[node_id] = is_on
+        if late := [one for one in node_ids if not self.client.run(cordons.controller_sees(one, is_on=is_on))]:
+            text = f"waiting for {nodes_text(late)} to {'refuse' if is_on else 'accept'} partitions"
+            raise Waiting(text, len(late), is_progress=True)
 
     def _await_members(self, state: ClusterState) -> ClusterState:
         serving, fetching = serving_brokers(state), _fetching(state)
@@ -162,7 +187,11 @@ class HandOver:
     # -- replicas
 
     def _replicas(self) -> None:
+        # Before the marks change: they show that the cordons of an undone hand-over are not the user's.
+        self._until(lambda: self._set_cordons(self.plan.own_cordons, is_on=False))
         self._until(lambda: self._mark(self.plan.old))
+        joining = cordons.joining_ids(self.plan.defaults) | {node.node_id for node in self.plan.nodes}
+        self._until(lambda: self.client.run(cordons.mark_joining(joining, is_on=False)))
         if is_throttled := bool(self._rate and self.plan.moves.targets):
             self._until(lambda: self.client.run(throttle.set_rate(self._rate)))
         else:
@@ -242,10 +271,6 @@ class HandOver:
         joining, leaving = sorted(self.plan.controllers.keys() - voters.keys()), self.plan.old & voters.keys()
         if not (left := len(joining) + len(leaving)):
             return
-        if again := leaving & self._removed:
-            raise Stopped(
-                f"{nodes_text(again)} has become a voter again: switch off controller.quorum.auto.join.enable"
-            )
         node_id = (
             joining[0] if joining else min(leaving, key=lambda one: (one == state.quorum.leader_id, one in fetching))
         )
@@ -255,7 +280,12 @@ class HandOver:
             down |= after - fetching.keys()
             raise Waiting(f"waiting for {nodes_text(down)}: the quorum needs it", left, nodes=sorted(down))
         if not joining:
-            self.client.run(membership.remove_voter(state.cluster_id, node_id, voters[node_id].directory_id))
+            # A former leader may still list a removed voter, so only a second successful removal shows that it is back.
+            was_voter = self.client.run(
+                membership.remove_voter(state.cluster_id, node_id, voters[node_id].directory_id)
+            )
+            if was_voter and node_id in self._removed:
+                raise Stopped(f"node {node_id} has become a voter again: switch off controller.quorum.auto.join.enable")
             self._removed.add(node_id)
         elif (listener := self.plan.controllers[node_id]) is not None:
             self.client.run(membership.add_voter(state.cluster_id, node_id, fetching[node_id].directory_id, listener))
@@ -279,10 +309,10 @@ class HandOver:
         """Raises Waiting until the old nodes are empty, have ended, and are unregistered."""
         old = self.plan.old
         serving = old.intersection(serving_brokers(state))
-        if features.is_cordoned_log_dirs_supported(self.plan.levels[features.METADATA_VERSION]):
-            for node_id in serving - self._cordoned:  # so that no further topic is placed on it
-                self.client.run(configs.alter_configs(configs.BROKER, str(node_id), [(obstacles.CORDONED, "*")]))
-                self._cordoned.add(node_id)
+        if cordons.are_supported(self.plan.levels):
+            for node_id in serving - self._cordons.keys():  # so that no further topic is placed on it
+                self.client.run(cordons.cordon(node_id))
+                self._cordons[node_id] = True
         self._move(state)
         self._change_voter(state)
         for node_id in serving:

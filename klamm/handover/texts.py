@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from klamm.client.cluster import BROKER
-from klamm.handover import members, new_nodes
+from klamm.handover import cordons, members, new_nodes
 from klamm.handover.members import ENGINE_NAMES, counted, nodes_text
 from klamm.handover.node_settings import INTERNAL_TOPICS
 from klamm.handover.plan import Plan, bytes_to_copy
-from klamm.handover.wishes import KAFKA, Wishes
+from klamm.handover.wishes import KAFKA, KLAMM, Wishes
 from klamm.metadata import features
 from klamm.system.amounts import duration_text, size_text
 
@@ -62,6 +62,18 @@ def starting(plan: Plan, wishes: Wishes) -> list[str]:
         else:
             commands = new_nodes.commands(node, wishes, plan.state.cluster_id)
             lines += [f"  start node {node.node_id}, on its machine:", *(f"    {command}" for command in commands)]
+    return lines
+
+
+def after_joining(plan: Plan, wishes: Wishes, servers: str) -> list[str]:
+    """Return the lines that end the step `join`: the new addresses, and how to give up."""
+    lines = [f"  give clients bootstrap.servers={servers}; it works from now on"]
+    if not features.leaving_ids(plan.defaults):
+        undo = f"`klamm cluster hand-over --to {KLAMM if wishes.engine == KAFKA else KAFKA}`"
+        if cordons.are_supported(plan.levels) and plan.own_cordons == plan.racks.keys():
+            lines.append(f"  the new brokers get no partitions yet; to give up, stop the new nodes and run {undo}")
+        else:
+            lines.append(f"  new topics can be placed on the new brokers; to give up, run {undo} before you stop them")
     return lines
 
 

@@ -8,6 +8,7 @@ import signal
 import sys
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -18,12 +19,15 @@ from klamm.client import configs, membership, topics
 from klamm.client.blocking import Client
 from klamm.client.cluster import describe_cluster
 from klamm.client.producing import Appended, NewRecord, Producer
-from klamm.handover import members, new_nodes, obstacles, plan, steps, throttle
+from klamm.handover import local_nodes, members, new_nodes, obstacles, plan, steps, throttle
+from klamm.handover.wishes import Wishes
+from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.metadata import features
 from klamm.system import detached
 from klamm.testing import Cluster, ClusterError
 from tests.cli.test_start_command import started
 
+MISSING_PROGRAMS = local_nodes.missing_programs
 QUICK = {"broker.heartbeat.interval.ms": 100, "broker.session.timeout.ms": 3000, "offsets.topic.num.partitions": 2}
 
 
@@ -35,6 +39,7 @@ def klamm_plays_kafka(tmp_path, monkeypatch):
         "ensure_running",
         lambda node, wishes, cluster_id: start(node, dataclasses.replace(wishes, engine="klamm"), cluster_id),
     )
+    monkeypatch.setattr(local_nodes, "missing_programs", lambda wishes: [])
     monkeypatch.setattr(steps, "_GONE_S", 1.0)
     monkeypatch.chdir(tmp_path)
     yield
@@ -203,9 +208,9 @@ def test_new_brokers_that_would_lose_records_get_none(klamm, monkeypatch):
     with Cluster(config=QUICK | {"log.retention.ms": -1}, topics=["orders"]) as cluster:
         old, go = cluster.bootstrap_servers, ["hand-over", "--start", "--yes"]
         run_on(old, topics.create_topic("__consumer_offsets", partitions=2))
-        wrong = ["--override", "offsets.topic.num.partitions=3"]
+        wrong = ["--override", "offsets.topic.num.partitions=3", "--override", "cordoned.log.dirs=*"]
         assert "has 2 partitions, but broker 2 has offsets.topic.num.partitions=3" in klamm(old, *go, *wrong, status=1)
-        changes = [("log.retention.ms", "1000"), ("cordoned.log.dirs", "*")]
+        changes = [("log.retention.ms", "1000")]
         run_on(old, configs.alter_configs(configs.BROKER, "2", changes))
         wait_until(lambda: run_on(old, obstacles.settings_of(2))["log.retention.ms"] == "1000", "the new retention")
         monkeypatch.setattr(obstacles, "_local_disks", lambda plan, wishes: ())
@@ -214,6 +219,82 @@ def test_new_brokers_that_would_lose_records_get_none(klamm, monkeypatch):
         assert "for log.retention.ms, broker 2 has 1000, and the old ones have -1" in output
         assert "broker 2 accepts no partitions" in output and "would move to node 2, but the disk on" in output
         assert set(map(tuple, replicas(old).values())) == {(1,)}
+
+
+@pytest.fixture
+def second_is_kafka(monkeypatch):
+    real, kafka = members.software_of, members.Software("kafka", "Kafka 4.4")
+    monkeypatch.setattr(
+        members, "software_of", lambda *given: {key: kafka if key == 2 else one for key, one in real(*given).items()}
+    )
+
+
+@pytest.mark.slow
+def test_giving_up_after_join_leaves_nothing_behind(klamm, capsys, second_is_kafka):
+    with Cluster(config=QUICK) as cluster:
+        old, go = cluster.bootstrap_servers, ["hand-over", "--start", "--yes"]
+        assert "to give up, stop the new nodes" in klamm(old, *go, "--until", "join")
+        written = fill(cluster, "orders", 4, partitions=4)
+        assert set(map(tuple, replicas(old).values())) == {(1,)}
+        kill(Path("hand-over-to-kafka/node-2"))
+        wait_until(lambda: members.serving_brokers(run_on(old, describe_cluster())) == [1], "the end of the session")
+        assert "klamm has the whole cluster" in klamm(old, "hand-over", "--to", "klamm", "--yes")
+        assert list(run_on(old, members.default_settings())) == ["min.insync.replicas"]
+
+        # The next new node may have the same id, and with it the former cordon.
+        new = last_event(klamm(old, *go, "--json", "--until", "replicas"))["bootstrap_servers"]
+        assert set(map(tuple, replicas(new).values())) == {(2,)}
+        assert values(capsys, new, "orders") == written
+
+
+@pytest.mark.slow
+def test_an_undo_in_the_last_step_removes_the_cordon_of_the_old_node(klamm, monkeypatch, second_is_kafka):
+    def interrupt(*arguments):
+        raise KeyboardInterrupt
+
+    with Cluster(config=QUICK, topics=["orders"]) as cluster:
+        old = cluster.bootstrap_servers
+        with monkeypatch.context() as patch:
+            patch.setattr(membership, "unregister_broker", interrupt)
+            klamm(old, "hand-over", "--start", "--yes", status=130)
+        klamm(old, "hand-over", "--to", "klamm", "--yes", "--until", "replicas")
+        wait_until(lambda: replicas(old) == {("orders", 0): [1]}, "the return of the partition")
+
+
+@pytest.mark.parametrize("is_back", [False, True])
+def test_a_removed_voter_is_only_back_if_the_leader_says_so(klamm, monkeypatch, tmp_path, is_back):
+    """A former leader that responds late still lists the voter."""
+    voters = [SimpleNamespace(node_id=node_id, directory_id="A" * 22, fetched_ms_ago=0) for node_id in (1, 2)]
+    stale = SimpleNamespace(cluster_id="c", quorum=SimpleNamespace(voters=voters, observers=[], leader_id=1))
+    results = iter([True, is_back])
+    client = SimpleNamespace(run=lambda operation: next(results))
+    work = steps.HandOver(lambda servers: client, [], Wishes("kafka", tmp_path), time, print, rate=0, timeout_s=0)
+    work.plan = SimpleNamespace(controllers={2: None}, old={1})
+    for outcome in (steps.Waiting, steps.Stopped if is_back else steps.Waiting):
+        with pytest.raises(outcome):
+            work._change_voter(stale)
+
+
+@pytest.mark.parametrize("direction", ["kafka", "klamm"])
+def test_a_klamm_that_does_not_name_itself_is_not_taken_for_kafka(klamm, monkeypatch, direction):
+    monkeypatch.setattr(members, "_REQUEST", ApiVersionsRequest(client_software_name="x", client_software_version="1"))
+    with Cluster() as cluster:
+        output = klamm(cluster.bootstrap_servers, "hand-over", "--yes", "--to", direction, status=1)
+        assert "cannot hand over with node 1 (an earlier klamm)" in output and os.listdir() == []
+        facts = json.loads(klamm(cluster.bootstrap_servers, "status", "--json"))
+        assert facts["nodes"][0]["software"] == "an earlier klamm"
+
+
+def test_obstacle_of_missing_programs(klamm, three, monkeypatch, tmp_path):
+    monkeypatch.setattr(local_nodes, "missing_programs", MISSING_PROGRAMS)
+    monkeypatch.setenv("KLAMM_CACHE", str(tmp_path / "cache"))
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.delenv("JAVA_HOME", raising=False)
+    dry_run = three.bootstrap_servers, "hand-over", "--dry-run"
+    assert "Nothing is in the way" in klamm(*dry_run)
+    assert "there is no java on the path" in klamm(*dry_run, "--start", status=1)
+    monkeypatch.setattr("klamm.engine.installation.java_for", lambda version: "java")
+    assert "Maven (mvn) is not on the path" in klamm(*dry_run, "--start", status=1)
 
 
 def test_an_unregistered_broker_leaves_only_if_it_is_marked_and_empty(tmp_path):
@@ -271,7 +352,7 @@ def test_obstacle_of_disk_space(klamm, three, monkeypatch):
         ({"release_version": "4.1", "features": {"streams.version": 1}}, ["--kafka-release", "4.1"],
          "streams.version is 1, and Kafka 4.1.2 supports up to 0"),
         ({"api_versions": "4.0"}, [], "needs the requests of Kafka 4.1, and they are missing on node 1"),
-        ({"config": {"controller.quorum.auto.join.enable": True}}, [], "auto.join.enable is on for node 1"),
+        ({"config": {"controller.quorum.auto.join.enable": "True"}}, [], "auto.join.enable is on for node 1"),
     ],
 )  # fmt: skip
 def test_obstacles_of_the_cluster(klamm, cluster, arguments, message):

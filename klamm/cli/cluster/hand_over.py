@@ -159,8 +159,8 @@ def _hand_over(work: HandOver, wishes: Wishes, args: argparse.Namespace, output:
             output.tell("files", texts.starting(plan, wishes), files=[str(node.config) for node in plan.nodes])
         work.run(step)
         took_s, servers = round(time.monotonic() - began_s, 1), ",".join(work.addresses)
-        told = [f"  give clients bootstrap.servers={servers}; it works from now on"] if step == JOIN else []
-        output.tell("end", [*told, f"  done in {took_s} s"], seconds=took_s, bootstrap_servers=servers)
+        lines = texts.after_joining(plan, wishes, servers) if step == JOIN else []
+        output.tell("end", [*lines, f"  done in {took_s} s"], seconds=took_s, bootstrap_servers=servers)
         if step == args.until:
             return 0
     output.tell("done", ["", *texts.ending(plan, wishes, servers)], bootstrap_servers=servers)

@@ -1,0 +1,53 @@
+"""Keeps new topics off the brokers that have only joined, and off those that are leaving (KIP-1066).
+
+Until partitions move, the user can give up and stop the new nodes, so no partition may depend on them. A mark among the
+brokers' defaults names these nodes, because a node that is down cannot say what it runs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from klamm.client import configs, topics
+from klamm.client.operation import Operation
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
+from klamm.metadata import features
+
+CORDONED: Final = "cordoned.log.dirs"
+_JOINING: Final = "klamm.joining."
+
+
+def are_supported(levels: Mapping[str, int]) -> bool:
+    return features.is_cordoned_log_dirs_supported(levels[features.METADATA_VERSION])
+
+
+def cordon(node_id: int, *, is_on: bool = True) -> Operation[None]:
+    """Set or delete the cordon of a running broker. The controller learns of it with the broker's next heartbeat."""
+    yield from configs.alter_configs(configs.BROKER, str(node_id), [(CORDONED, "*" if is_on else None)])
+
+
+def controller_sees(node_id: int, *, is_on: bool) -> Operation[bool]:
+    """Return whether the controller has that state of the broker's cordon, by validating a topic on the broker.
+
+    It returns True if the user may not create topics, because nothing else shows the controller's view.
+    """
+    try:
+        yield from topics.create_topic("klamm-hand-over-probe", assignments=[(0, [node_id])], validate_only=True)
+    except KafkaError as error:
+        if errors.info(error.code).retriable:
+            raise
+        return is_on or error.code != errors.INVALID_REPLICA_ASSIGNMENT
+    return not is_on
+
+
+def joining_ids(defaults: Iterable[str]) -> set[int]:
+    """Return the nodes that a hand-over has added, from the names of the defaults of all brokers."""
+    ids = (name.removeprefix(_JOINING) for name in defaults if name.startswith(_JOINING))
+    return {int(text) for text in ids if text.isascii() and text.isdigit()}
+
+
+def mark_joining(node_ids: Iterable[int], *, is_on: bool = True) -> Operation[None]:
+    if changes := [(f"{_JOINING}{node_id}", "true" if is_on else None) for node_id in sorted(node_ids)]:
+        yield from configs.alter_configs(configs.BROKER, "", changes)
