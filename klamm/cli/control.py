@@ -11,15 +11,18 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from klamm.cli.client_access import access_from, read_settings
-from klamm.cli.connecting import CONFIG_VARIABLE, report
+from klamm.cli.connecting import CONFIG_VARIABLE, SERVER_VARIABLE, open_client, parse_bootstrap, report
 from klamm.cli.http_access import kafka_authorization, parse_url, send
 from klamm.control.arguments import duration_ms
 from klamm.control.errors import BAD_ARGUMENT, ControlError
+from klamm.control.inside import CLIENT_ID
 from klamm.control.table import CONTROLS, TIMEOUT_S
+from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.launch.spec import CONTROL_PORT
 
 URL_VARIABLE: Final = "KLAMM_CONTROL"
 _DEFAULT_URL: Final = f"http://127.0.0.1:{CONTROL_PORT}"
+_CHECK_S: Final = 5.0
 _RESPONSE_S: Final = 35.0
 """How long after its timeout the response of a control may come."""
 _EPILOG: Final = """\
@@ -39,8 +42,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.epilog = _EPILOG.format(controls="\n".join(f"  {name:13} {row.summary}" for name, row in CONTROLS.items()))
     parser.add_argument(
         "--url",
-        default=os.environ.get(URL_VARIABLE) or _DEFAULT_URL,
-        help=f"the control port (default: ${URL_VARIABLE}, or {_DEFAULT_URL})",
+        help=f"the control port (default: ${URL_VARIABLE}, or {_DEFAULT_URL}, which must then belong to the cluster "
+        f"of ${SERVER_VARIABLE} if that is set)",
     )
     parser.add_argument(
         "--command-config",
@@ -67,15 +70,46 @@ def run(args: argparse.Namespace) -> int:
     try:
         arguments = parse_arguments(args.name, args.arguments)
         url, config = arguments.pop("url", args.url), arguments.pop("command_config", args.command_config)
-        status, result, text = _post(url, read_settings(config), args.name, arguments)
+        settings = read_settings(config)
+        if url is None and os.environ.get(URL_VARIABLE):
+            url = os.environ[URL_VARIABLE]
+        elif url is None:
+            url, arguments = _DEFAULT_URL, _guard_default_port(args.name, settings) | arguments
+        adds_details = args.name == "restore" and "details" not in arguments
+        status, result, text = _post(
+            url, settings, args.name, arguments | {"details": True} if adds_details else arguments
+        )
     except (OSError, ValueError, ControlError) as error:
         return report(error, 2)
     if status == 200:
-        print(text)  # as it is: numbers keep their digits
+        if CONTROLS[args.name].deletes and "text" in result:
+            report(result["text"])
+        # Not encoded again, so that numbers keep their digits.
+        print(json.dumps({"rejoined_members": result["rejoined_members"]}) if adds_details else text)
         return 0
     if result.get("saw") is not None:
         print(json.dumps(result["saw"]))
     return report(result["error"], 2 if status == BAD_ARGUMENT else 1)
+
+
+def _guard_default_port(name: str, settings: Mapping[str, str]) -> dict[str, str]:
+    """Return the arguments that make the default port refuse the control, unless it serves the user's cluster.
+
+    Raises ValueError if the control deletes data and its cluster is in doubt.
+    """
+    deletes, servers = CONTROLS[name].deletes, os.environ.get(SERVER_VARIABLE)
+    way_out = f"{name} deletes data, so name its control port with --url"
+    if deletes and URL_VARIABLE in os.environ:
+        raise ValueError(f"${URL_VARIABLE} is empty; {way_out}")
+    if not servers:
+        return {}
+    try:
+        with open_client(parse_bootstrap(servers), access_from(settings), _CHECK_S, CLIENT_ID) as client:
+            return {"cluster_id": client.metadata().cluster_id or ""}
+    except (OSError, KafkaError, ProtocolError) as error:
+        if deletes:
+            raise ValueError(f"cannot get the cluster id from ${SERVER_VARIABLE} ({error}); {way_out}") from None
+        return {}  # a control such as `node start` must work while the brokers are down
 
 
 def parse_arguments(name: str, words: Sequence[str]) -> dict[str, Any]:

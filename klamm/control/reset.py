@@ -36,12 +36,12 @@ async def reset(order: Order, *, keep: Collection[Kept] = ()) -> dict[str, Any]:
     await order.require_all_brokers(includes_stopped=True)
     await order.on_brokers(_check_deletable)
     cluster, seed = order.cluster, order.cluster.seed or Seed()
-    for forget in list(cluster.on_reset.values()):
-        await forget(order)
     async with released_at_exit(order):
         await drain_transactions(order, GRACE_MS, GRACE_MS)
         held_since_ms = cluster.clock.monotonic_ms()
         await hold_requests(order, None)
+        for forget in list(cluster.on_reset.values()):
+            await forget(order)
         await order.settle()
         await restore_metadata(order, cluster.kept(Baseline), keep)
         await order.settle()

@@ -25,13 +25,14 @@ class Row(NamedTuple):
     """`module` has a coroutine with the control's name: it takes an `Order`, and its arguments by keyword.
 
     `first`: the argument that needs no name on a command line. `is_exclusive`: it changes the whole cluster, so
-    it waits for others that do.
+    it waits for others that do. `deletes`: it deletes data, so a command must be sure of its cluster.
     """
 
     module: str
     summary: str
     first: str = ""
     is_exclusive: bool = False
+    deletes: bool = False
 
 
 CONTROLS: Final[Mapping[str, Row]] = {
@@ -39,6 +40,7 @@ CONTROLS: Final[Mapping[str, Row]] = {
         "reset",
         "delete all topics, groups and schemas, also those that a data directory had at startup",
         is_exclusive=True,
+        deletes=True,
     ),
     "create_topic": Row("topics", "create a topic, and wait until it accepts records", "topic"),
     "wait": Row("waits", "wait for a stable group, a lag, a number of records, or the hits of a fault"),
@@ -49,12 +51,18 @@ CONTROLS: Final[Mapping[str, Row]] = {
     "clear": Row("faults", "remove fault rules, and release what they hold", "id"),
     "expel": Row("groups", "end the sessions of a group's members", "group"),
     "rebalance": Row("groups", "rebalance a group", "group"),
-    "compact": Row("compaction", "compact a topic now", "topic"),
+    "compact": Row("compaction", "compact a topic now", "topic", deletes=True),
     "move": Row("leaders", "give a partition another leader, or a group another coordinator", "topic"),
     "node": Row("nodes", "kill, stop, start or restart a node", "do"),
-    "advance": Row("ageing", "make all state older", "by", is_exclusive=True),
+    "advance": Row("ageing", "make all state older", "by", is_exclusive=True, deletes=True),
     "snapshot": Row("snapshots", "remember the state of the cluster", is_exclusive=True),
-    "restore": Row("snapshots", "return to a snapshot, and delete all that was written since", "id", is_exclusive=True),
+    "restore": Row(
+        "snapshots",
+        "return to a snapshot, and delete all that was written since",
+        "id",
+        is_exclusive=True,
+        deletes=True,
+    ),
 }
 
 
@@ -77,10 +85,17 @@ def describe(name: str) -> dict[str, Any]:
 
 
 async def call(cluster: Controlled, name: str, arguments: Mapping[str, Any]) -> Any:
-    """Run a control. An argument that is None is left out. Raises ControlError."""
+    """Run a control. An argument that is None is left out. Raises ControlError.
+
+    Every control takes `timeout`, and `cluster_id`, with which it refuses to run on another cluster.
+    """
     function = cluster.offered(name, function_of(name))
     given = {key: value for key, value in arguments.items() if value is not None}
     timeout_s = duration_ms("timeout", given.pop("timeout", TIMEOUT_S * cluster.slowness)) / 1000
+    if (expected := given.pop("cluster_id", cluster.cluster_id)) != cluster.cluster_id:
+        raise ControlError(
+            CONFLICT, f"{name} is for the cluster {expected}, but this is the cluster {cluster.cluster_id}"
+        )
     given = checked(name, function, given)
     order = cluster.order(timeout_s)
     try:

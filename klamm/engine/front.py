@@ -62,6 +62,8 @@ class Front:
         self.consumers = ConsumerNotes()
         self.shared: defaultdict[str, set[TopicPartition]] = defaultdict(set)
         """Share group -> the partitions that it has fetched."""
+        self.auto_created: defaultdict[int, set[str]] = defaultdict(set)
+        """Open connection -> the topics that its Metadata requests allow the broker to create."""
         self._links: dict[int, WatchedLink] = {}
         self._members: dict[MemberKey, int] = {}
         """With the connection of their last request, while that is open."""
@@ -107,6 +109,7 @@ class Front:
     def on_close(self, link: WatchedLink, closed_by: str) -> None:
         self._links.pop(link.id, None)
         self._fetches.pop(link.id, None)
+        self.auto_created.pop(link.id, None)
         self._members = {member: link_id for member, link_id in self._members.items() if link_id != link.id}
 
     def on_note(self, link: WatchedLink, text: str) -> None:
@@ -119,6 +122,8 @@ class Front:
             partitions = [(each.topic or "", each.partition or 0) for each in items_of(whole, self._names)]
             if exchange.api_key == apis.FETCH and (exchange.rule is None or exchange.rule.side == rules.RESPONSE):
                 self._fetches[link.id] = exchange.client_id or "", partitions, exchange.sent_ms
+        elif exchange.api_key == apis.METADATA and (request := exchange.decoded_request()) is not None:
+            self._note_metadata(link, request)
         for rule, (near, others) in self._misses.items() if exchange.api is not None else ():
             misses = near if rule.api_keys is None or exchange.api_key in rule.api_keys else others
             if not rule.matched and len(misses) < _MISSES_MAX:
@@ -142,6 +147,10 @@ class Front:
                 request: Any = exchange.request()
                 items = items_of(self._faults.rules.sessions.whole(link.id, request), self._names)
                 self.shared[request.group_id].update((each.topic or "", each.partition or 0) for each in items)
+
+    def _note_metadata(self, link: WatchedLink, request: Any) -> None:
+        if request.allow_auto_topic_creation:
+            self.auto_created[link.id].update(topic.name for topic in request.topics or () if topic.name)
 
     def _note_failure(self, link: WatchedLink, exchange: Exchange, response: Any) -> None:
         if exchange.api_key == apis.FETCH:

@@ -135,6 +135,10 @@ class Outside:
         yield from self.run(topics.add_config(found))
         return not found[0].config
 
+    def auto_created_topics(self) -> set[str]:
+        """Return the topics that connected clients have requested with automatic creation allowed."""
+        return {name for front in self._cluster.fronts for names in front.auto_created.values() for name in names}
+
     def may_grow(self, own_nodes: list[int]) -> Work[bool]:
         yield
         return False

@@ -73,22 +73,26 @@ async def remember(order: Order, *, has_users: bool) -> None:
 async def reset(order: Order, *, keep: Collection[Kept] = ()) -> dict[str, Any]:
     cluster = order.cluster
     baseline, seed = cluster.kept(_Baseline), cluster.seed or Seed()
-    for forget in list(cluster.on_reset.values()):
-        await forget(order)
     deleted_topics: set[str] = set()
     expelled: dict[str, int] = {}
     async with released_at_exit(order):
         await hold_requests(order, None)
+        for forget in list(cluster.on_reset.values()):
+            await forget(order)
         await order.settle()
         if "settings" not in keep:
             await order.until(lambda: order.on_any(restore_features, baseline.features))
         await _run(order, partial(_restore, baseline, keep))
         await _run(order, _abort_transactions)
+        awaited = await order.until(lambda: order.brokers[0].call(_awaited_topics, ()))
         await _run(order, partial(_delete_topics, deleted_topics))
         cluster.kept(Deleted).names.update(deleted_topics)
         await order.settle()
         if seed.topics:
             await plant(Seed(seed.topics), order)
+        if again := {name: count for name, count in awaited.items() if name not in {t.name for t in seed.topics}}:
+            await _run(order, partial(_create_topics, again))
+            await order.settle()
         await _run(order, partial(_dissolve_groups, expelled))
         await hold_requests(order, [apis.PRODUCE])
         # As with klamm, a member that has not joined again by then is not polled, or gone.
@@ -190,6 +194,34 @@ def _delete_topics(deleted: set[str]) -> Operation[None]:
     if names := [topic.name for topic in (yield from topics.list_topics()) if not topic.is_internal]:
         deleted.update(names)
         yield from topics.delete_topics(names, if_exists=True)
+
+
+def _awaited_topics(outside: Outside) -> Work[dict[str, int]]:
+    """Return the partition counts of the topics that connected consumers would have Kafka create again at once.
+
+    Kafka's first response would lack such a topic, after which aiokafka stays without partitions. So the reset creates
+    these topics itself, as klamm's broker does for the consumer's first request.
+    """
+    node_id, name = str(outside.node_id), "auto.create.topics.enable"
+    settings = (yield from outside.run(configs.describe_configs(configs.BROKER, [node_id])))[node_id]
+    requested, counts = outside.auto_created_topics(), dict[str, int]()
+    if not requested or not any(row.name == name and row.value == "true" for row in settings):
+        return counts
+    for listed in (yield from outside.run(groups.list_groups())):
+        with _unless_gone_or_in_use():
+            for topic, index in (yield from outside.subscribed(listed.group_id)):
+                if topic in requested:
+                    counts[topic] = max(counts.get(topic, 0), index + 1)
+    return counts
+
+
+def _create_topics(counts: Mapping[str, int]) -> Operation[None]:
+    for name, count in counts.items():
+        try:
+            yield from topics.create_topic(name, partitions=count, replication_factor=-1)
+        except KafkaError as error:
+            if error.code != errors.TOPIC_ALREADY_EXISTS:
+                raise
 
 
 def _dissolve_groups(expelled: dict[str, int]) -> Operation[None]:

@@ -2,12 +2,20 @@
 
 import contextlib
 import threading
+import time
 
 from confluent_kafka import Consumer, Producer
+
+from klamm.client.blocking import Client
 
 CLASSIC = {"group.protocol": "classic", "heartbeat.interval.ms": 20}
 CONSUMER = {"group.protocol": "consumer"}
 PROTOCOLS = {"classic": CLASSIC, "consumer": CONSUMER}
+
+
+def cluster_id_of(cluster):
+    with Client([cluster.bootstrap_servers], time) as client:
+        return client.metadata().cluster_id
 
 
 def producer_of(cluster, **settings):

@@ -14,7 +14,7 @@ import pytest
 from klamm.cli.main import main
 from klamm.control.table import CONTROLS
 from klamm.testing import Cluster, ClusterError
-from tests.control.members import produce
+from tests.control.members import cluster_id_of, produce
 
 
 def post(url, path, body=b"", headers=None, method="POST", context=None):
@@ -134,3 +134,43 @@ def test_the_nodes_of_klamm_start_come_back_on_their_ports(tmp_path, options):
         post(url, "/control/node?id=1&do=stop")
         process.stdin.close()
         assert process.wait(60) == 0
+
+
+def test_the_command_says_what_it_has_deleted(capsys):
+    with Cluster(control=True) as own:
+
+        def run(*words):
+            own.create_topic("t")
+            assert main(["control", "--url", own.control_url, *words]) == 0
+            return capsys.readouterr()
+
+        own.snapshot()
+        said = f"of cluster {cluster_id_of(own)} has deleted 1 topic (t) and"
+        assert run("restore", "1") == (
+            '{"rejoined_members": 0}\n',
+            f"klamm: restore {said} all changes since snapshot 1\n",
+        )
+        assert run("reset").err == f"klamm: reset {said} 0 groups\n"
+
+
+def test_the_default_port_is_not_used_for_another_cluster(cluster, capsys, monkeypatch):
+    def run(*words):
+        return main(["control", *words]), capsys.readouterr().err
+
+    monkeypatch.setattr("klamm.cli.control._DEFAULT_URL", cluster.control_url)
+    monkeypatch.setenv("KLAMM_CONTROL", "")
+    assert run("reset") == (
+        2,
+        "klamm: $KLAMM_CONTROL is empty; reset deletes data, so name its control port with --url\n",
+    )
+    assert run("events")[0] == 0
+    monkeypatch.delenv("KLAMM_CONTROL")
+    with Cluster() as other:
+        monkeypatch.setenv("KLAMM_BOOTSTRAP_SERVER", other.bootstrap_servers)
+        refusal = f"is for the cluster {cluster_id_of(other)}, but this is the cluster {cluster_id_of(cluster)}\n"
+        assert [run("reset"), run("events")] == [(1, f"klamm: reset {refusal}"), (1, f"klamm: events {refusal}")]
+    status, message = run("reset")
+    assert status == 2 and "cannot get the cluster id from $KLAMM_BOOTSTRAP_SERVER" in message
+    assert len(cluster.records("t")) == 1
+    monkeypatch.setenv("KLAMM_BOOTSTRAP_SERVER", cluster.bootstrap_servers)
+    assert run("events")[0] == 0

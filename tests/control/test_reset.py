@@ -3,6 +3,7 @@
 import json
 import threading
 import time
+from unittest import mock
 from urllib.request import Request, urlopen
 
 import confluent_kafka
@@ -34,10 +35,15 @@ from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.kproto.messages.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
+from klamm.kproto.metadata_records import RegisterBrokerRecord
 from klamm.kproto.records import Record, build_batch
-from klamm.testing import Cluster
+from klamm.log.machine import Decision
+from klamm.runtime.steps import waited
+from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
-from tests.control.members import member, produce, producer_of
+from tests.control.members import cluster_id_of, member, produce, producer_of
+from tests.control.test_advance import CONFIG, world_of
+from tests.control.timed import join
 
 FEW = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 1}
 
@@ -266,3 +272,89 @@ def test_a_topic_that_a_client_has_created_again_can_be_created(partitions):
         for name in ("t", "used", "never-deleted"):
             with pytest.raises(KafkaError, match="TOPIC_ALREADY_EXISTS"):
                 cluster.create_topic(name)
+
+
+def test_the_result_names_the_cluster_and_what_was_deleted():
+    with Cluster(topics=["t"], config=FEW) as cluster:
+        produce(cluster, "u", b"a")
+        with member(cluster):
+            cluster.wait(group="g")
+        assert cluster.control("reset") == {
+            "cluster_id": cluster_id_of(cluster),
+            "deleted": {"topics": ["t", "u"], "groups": ["g"]},
+            "text": f"reset of cluster {cluster_id_of(cluster)} has deleted 2 topics (t, u) and 1 group (g)",
+        }
+
+
+def test_protected_topics_are_refused_before_anything_changes():
+    with Cluster(topics=["t"], config={"delete.topic.enable": "false"}) as cluster:
+        with Client([cluster.bootstrap_servers], time) as client:
+            client.run(quotas.alter_quotas({"client-id": "c"}, {"producer_byte_rate": 1.0}))
+            with pytest.raises(ControlError, match=r"would delete the topic t, but delete\.topic\.enable is false"):
+                cluster.reset()
+            assert client.run(quotas.list_quotas({}))
+        assert cluster.topics() == ["t"]
+
+
+@pytest.mark.parametrize(("name", "arguments"), [("reset", {}), ("advance", {"by": 1}), ("compact", {"topic": "t"})])
+def test_controls_that_delete_refuse_while_a_foreign_broker_is_registered(name, arguments):
+    with Cluster(topics=["t:1:1:compact"]) as cluster:
+        register_broker(cluster, 7)
+        with pytest.raises(ControlError, match="broker 7 was started elsewhere and is not running") as raised:
+            cluster.control(name, **arguments)
+        assert raised.value.status == 409
+        cluster.fault("drop", api="Produce", optional=True)  # it deletes nothing
+
+
+def register_broker(cluster, node_id):
+    """A broker that has registered, and is not running."""
+
+    def work(inside):
+        record = RegisterBrokerRecord(broker_id=node_id, broker_epoch=1, fenced=True, end_points=[], features=[])
+        yield from waited(inside.broker.metadata.execute(lambda: Decision(None, [record])))
+
+    async def control(order):
+        await order.on_any(work)
+        await order.settle()
+
+    with mock.patch("klamm.control.table.function_of", lambda _: control):
+        cluster.control("reset")
+
+
+def test_a_member_that_is_reconnecting_is_waited_for():
+    with Cluster(topics=["t"], config=CONFIG) as cluster, world_of(cluster) as world:
+        world.create_topic()
+        (former,) = join(world, "classic", 1)
+        cluster.nodes[1].restart()
+        with pytest.raises(ControlError, match=f"member {former.id} .* has not joined again"):
+            cluster.reset(timeout=0.5)
+        produce(cluster, "t", b"clients are not held after a failed reset")
+
+
+def test_a_member_whose_process_has_ended_is_not_waited_for():
+    with Cluster(config=CONFIG) as cluster, world_of(cluster) as world:
+        world.create_topic()
+        join(world, "classic", 1)[0].wire.close()
+        assert cluster.control("reset", timeout=1)["deleted"]["groups"] == [world.name]
+
+
+def test_a_client_never_sees_a_declared_topic_missing():
+    with Cluster(topics=["t"], config={"auto.create.topics.enable": False}) as cluster:
+        codes, is_done = set(), threading.Event()
+
+        def ask():
+            request = MetadataRequest(topics=[MetadataRequest.MetadataRequestTopic(name="t")])
+            with WireClient(cluster.bootstrap_servers) as wire:
+                while not is_done.is_set():
+                    codes.add(wire.ask(request, 12, MetadataResponse).topics[0].error_code)
+
+        thread = threading.Thread(target=ask)
+        thread.start()
+        try:
+            wait_until(lambda: codes)
+            for _ in range(30):
+                cluster.reset()
+        finally:
+            is_done.set()
+            thread.join()
+        assert codes == {0}

@@ -5,6 +5,7 @@ from urllib.request import Request, urlopen
 
 import pytest
 
+from compat.harness.waiting import wait_until
 from klamm.client import topics
 from klamm.testing import Cluster, ControlError
 from tests.control.members import member, producer_of
@@ -194,3 +195,26 @@ def test_data_on_disk_is_refused(tmp_path):
 def test_nodes_in_other_processes_are_refused():
     with Cluster(process=True) as cluster:
         assert "node 1 runs in a process of its own" in refused(cluster.snapshot)[1]
+
+
+def test_a_restore_fences_a_producer_whose_transaction_an_outage_has_left_open(cluster, world):
+    world.create_topic()
+    snapshot, producer = cluster.snapshot(), world.init_producer()
+    world.begin_transaction(producer, "a")
+    cluster.nodes[1].kill()
+    restore(cluster, world, snapshot)
+    assert world.commit_transaction(producer) == "PRODUCER_FENCED"
+
+
+def test_a_topic_that_a_restore_has_deleted_continues_its_leader_epochs(cluster, world):
+    def epoch():
+        return world.client.metadata([world.name]).topics[0].partitions[0].leader_epoch
+
+    snapshot = cluster.snapshot()
+    world.create_topic()
+    cluster.nodes[1].restart(), world.reconnect()
+    before = epoch()
+    restore(cluster, world, snapshot)
+    world.create_topic()
+    assert before > 0
+    wait_until(lambda: epoch() > before)

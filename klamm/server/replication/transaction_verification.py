@@ -171,7 +171,7 @@ class TransactionVerification:
         first = self._queues[key][0]
         epoch = first.producer[1]
         try:
-            partition = self._replicas.by_id(key[0], key[1])
+            partition = self._partition(key)
             asked = self.verify(partition, first.transactional_id, first.producer, first.operation)
         except KafkaError as error:
             self._verified(key, epoch, begun_ms, error)
@@ -181,9 +181,18 @@ class TransactionVerification:
         else:
             self._await(key, epoch, asked, begun_ms)
 
+    def _partition(self, key: _Key) -> Partition:
+        """Look up the partition of a waiting batch again. Raises KafkaError."""
+        try:
+            return self._replicas.by_id(key[0], key[1])
+        except KafkaError as error:
+            if error.code == errors.UNKNOWN_TOPIC_ID:  # a client that names topics does not know this error
+                raise KafkaError(errors.UNKNOWN_TOPIC_OR_PARTITION) from None
+            raise
+
     def _append(self, key: _Key, waiting: _Waiting) -> None:
         try:
-            partition = self._replicas.by_id(key[0], key[1])  # the leader may have changed
+            partition = self._partition(key)  # the leader may have changed
             appended = partition.produce(
                 waiting.batch, self._runtime.kafka_clock.time_ms(), waiting.acks, self._runtime
             )

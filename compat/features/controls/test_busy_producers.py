@@ -1,0 +1,131 @@
+"""`reset` and `restore` under producers that never pause, with one retriable error for each producer after each.
+
+KLAMM_RESETS is the number of rounds of the soak test (default: 100).
+"""
+
+import os
+import subprocess
+import sys
+import threading
+import time
+from collections import Counter
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import pytest
+
+from compat.clients.java.jvm import compiled
+from compat.features.controls import busy_producer
+from compat.harness import kafka_jars
+from compat.harness.waiting import wait_until
+from klamm.testing import Cluster
+
+pytestmark = [pytest.mark.needs("java", "javac", "mvn"), pytest.mark.timeout(3600)]
+
+ROUNDS = int(os.environ.get("KLAMM_RESETS", "100"))
+KINDS = [(library, kind) for library in (*busy_producer.LIBRARIES, "java") for kind in ("idempotent", "transactional")]
+ERROR = {"api": "Produce", "error": "NOT_ENOUGH_REPLICAS", "times": 1}
+CONFIG = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
+
+
+def sent_us(value):
+    return int(value.partition(":")[2])
+
+
+class BusyProducer:
+    """A process with a topic of its own."""
+
+    def __init__(self, library, kind, servers):
+        self.topic, self.is_transactional = f"{library}-{kind}", kind == "transactional"
+        self.acked, self.failures, self.restarts = [], Counter(), 0
+        command = [sys.executable, busy_producer.__file__, library]
+        if library == "java":
+            classes = compiled("BusyProducer", kafka_jars.KAFKA, Path(__file__).parent / "src")
+            options = ["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
+            command = ["java", *options, "-cp", kafka_jars.classpath(kafka_jars.KAFKA, classes), "BusyProducer"]
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL}
+        self._process = subprocess.Popen([*command, servers, self.topic, kind], text=True, **pipes)
+        self._reader = threading.Thread(target=self._read)
+        self._reader.start()
+
+    def _read(self):
+        for line in self._process.stdout:
+            word, _, rest = line.strip().partition(" ")
+            if word == "acked":
+                self.acked.append(rest)
+            elif word == "failed":
+                self.failures[rest] += 1
+            elif word == "restarted":
+                self.restarts += 1
+
+    def acked_since(self, time_us):
+        return [value for value in list(self.acked) if sent_us(value) >= time_us]
+
+    def await_acks(self, time_us):
+        wait_until(
+            lambda: len(self.acked_since(time_us)) >= 2 * busy_producer.WINDOW,
+            lambda: f"acknowledgements for {self.topic}, whose errors are {self.failures}",
+            timeout_s=30,
+        )
+
+    def check(self, cluster, time_us):
+        """Return how many records were sent and acknowledged since `time_us`. Each must be stored once."""
+        acked = self.acked_since(time_us)
+        self.acked.clear()
+        stored = Counter()
+
+        def is_complete():  # a commit is acknowledged before its markers are written
+            stored.clear()
+            stored.update(record.value.decode() for record in cluster.records(self.topic, timeout=60))
+            return stored.keys() >= set(acked)
+
+        wait_until(is_complete, lambda: f"{self.topic} has lost {sorted(set(acked) - stored.keys())}", timeout_s=10)
+        assert [value for value, count in stored.items() if count > 1] == [], self.topic
+        return len(acked)
+
+    def close(self):
+        self._process.kill()
+        self._reader.join()
+        self._process.communicate()
+
+
+def run_rounds(control, brokers, rounds):
+    topics = {f"{library}-{kind}": busy_producer.PARTITIONS for library, kind in KINDS}
+    # A reset brings back the rules of the startup, so the error strikes the very first batch after it.
+    rules = [",".join(f"{k}={v}" for k, v in {"do": "error", "topic": topic, **ERROR}.items()) for topic in topics]
+    with ExitStack() as stack:
+        cluster = Cluster(brokers=brokers, topics=topics, config=CONFIG, faults=rules if control == "reset" else [])
+        stack.enter_context(cluster)
+        producers = [stack.enter_context(closing(BusyProducer(*each, cluster.bootstrap_servers))) for each in KINDS]
+        for producer in producers:
+            producer.await_acks(0)
+        snapshot, checked = cluster.snapshot(timeout=60), 0
+        for _ in range(rounds):
+            if control == "reset":
+                cluster.reset(timeout=60)
+            else:
+                cluster.restore(snapshot, timeout=60)
+            returned_us = time.time_ns() // 1000
+            faults = range(1, len(topics) + 1)
+            if control == "restore":
+                faults = [cluster.fault("error", topic=topic, **ERROR).id for topic in topics]
+            for fault, producer in zip(faults, producers, strict=True):
+                producer.await_acks(returned_us)
+                cluster.wait(fault=fault, timeout=60)
+                producer.await_acks(time.time_ns() // 1000)
+            checked += sum(producer.check(cluster, returned_us) for producer in producers)
+        restarts = {each.topic: (each.restarts, dict(each.failures)) for each in producers if each.failures}
+        print(f"{rounds} of {control} on {brokers} brokers: {checked} records stored once; errors: {restarts}")
+        assert not [each.failures for each in producers if each.failures and not each.is_transactional]
+
+
+@pytest.mark.parametrize("control", ["reset", "restore"])
+def test_a_few_rounds(control):
+    run_rounds(control, 1, 3)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("brokers", [1, 3])
+@pytest.mark.parametrize("control", ["reset", "restore"])
+def test_many_rounds(control, brokers):
+    run_rounds(control, brokers, ROUNDS)
