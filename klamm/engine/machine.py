@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import IO, Protocol
 
 from klamm.engine.installation import Installation
+from klamm.system.processes import spawn_server
 
 
 class Process(Protocol):
@@ -45,11 +46,7 @@ class Machine:
         return done.returncode, done.stdout.decode(errors="replace")
 
     def spawn(self, command: Sequence[str], directory: Path, log: IO[bytes]) -> Process:
-        return spawn_here(command, directory, log)
+        return spawn_server(command, directory, log)
 
     def close(self) -> None:
         """Call it when no process is needed any more."""
-
-
-def spawn_here(command: Sequence[str], directory: Path, log: IO[bytes]) -> Process:
-    return subprocess.Popen(command, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT)

@@ -19,16 +19,16 @@ from typing import IO, Final
 from klamm.engine import releases
 from klamm.engine.cache import cache_dir, cache_lock
 from klamm.engine.installation import Installation, log4j_settings
-from klamm.engine.machine import Machine, Process, spawn_here
+from klamm.engine.machine import Machine, Process
 from klamm.server.config.properties import escape_for_java
-from klamm.system.processes import STOPPED_BEFORE_ITS_HANDLER
+from klamm.system.processes import STOPPED_BEFORE_ITS_HANDLER, spawn_server
 
 START_TIMEOUT_S: Final = 90.0
 STOP_TIMEOUT_S: Final = 60.0
 JVM_OPTIONS: Final = ("-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
 """For a quick start."""
-_CLEAN_STATUSES: Final = (0, 143, STOPPED_BEFORE_ITS_HANDLER)
-"""143 is a JVM's status after a clean shutdown on SIGTERM."""
+_CLEAN_STATUSES: Final = (0, 130, 143, STOPPED_BEFORE_ITS_HANDLER)
+"""A JVM exits with 143 after a clean shutdown on SIGTERM, and with 130 on Ctrl-C, which replaces that on Windows."""
 
 
 def answers_api_versions(port: int, timeout_s: float = 5.0, host: str = "127.0.0.1") -> bool:
@@ -114,7 +114,7 @@ class ServerProcess(ABC):
         return False
 
     def _spawn(self, command: Sequence[str], log: IO[bytes]) -> Process:
-        return spawn_here(command, self.directory, log)
+        return spawn_server(command, self.directory, log)
 
     def stop(self) -> None:
         """SIGTERM, and wait for the end."""

@@ -13,6 +13,7 @@ import os
 import signal
 import stat
 import subprocess
+import sys
 import threading
 from collections.abc import Callable, Sequence
 from typing import IO, Final, TextIO
@@ -163,6 +164,16 @@ class ChildProcess:
         with contextlib.suppress(OSError):
             self._process.stdin.close()
         self._on_exit(self._process.returncode)
+
+
+def spawn_server(command: Sequence[str], directory: os.PathLike[str], log: IO[bytes]) -> subprocess.Popen[bytes]:
+    """Start a program whose `terminate` asks it to shut down cleanly. Its output goes to `log`. Raises OSError."""
+    popen: Callable[..., subprocess.Popen[bytes]] = subprocess.Popen
+    if sys.platform == "win32":
+        from klamm.system.windows_console import ConsoleProcess
+
+        popen = ConsoleProcess
+    return popen(command, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT)
 
 
 def _read_lines(pipe: IO[bytes] | None, on_line: Callable[[bytes], None]) -> None:
