@@ -196,9 +196,13 @@ class NodeListeners:
         return opened
 
     def _may_serve_other_machines(self) -> bool:
-        """A single node in a container stays localhost, where its host reaches the mapped port."""
+        """The only voter in a container stays localhost, where its host reaches the mapped port."""
         config = self._broker.config
-        return has_other_machines(config) or (names_a_machine(config) and port_mapping_sources(RealDisk()) is None)
+        if has_other_machines(config):
+            return True
+        return names_a_machine(config) and (
+            not self._broker.metadata.is_alone or port_mapping_sources(RealDisk()) is None
+        )
 
     async def machine_name(self) -> str:
         """Return the host to register for a listener on all interfaces.
