@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+import sys
+import tarfile
 from pathlib import Path
 
 import pytest
@@ -10,6 +13,7 @@ from compat.harness.waiting import wait_until
 from compat.storage.builder import GROUPS, Builder
 from compat.storage.place import Place
 from compat.storage.reading import differences, read_all
+from compat.storage.shared_directory import recorded_cluster
 from compat.storage.shared_directory.recorded import RECORDED, lasting, unpack
 from compat.storage.shared_directory.recorded_state import STATES, read, running
 
@@ -43,3 +47,14 @@ def test_recorded_state(name: str, tmp_path: Path) -> None:
             wait_until(
                 lambda: not differences(recorded, read(broker)), lambda: "\n".join(differences(recorded, read(broker)))
             )
+
+
+@pytest.mark.parametrize("name", ["klamm-74bb4128"])
+def test_recorded_cluster(name: str, tmp_path: Path) -> None:
+    with tarfile.open(recorded_cluster.CLUSTERS / f"{name}.tar.xz") as archive:
+        archive.extractall(tmp_path, filter="data")
+    recorded = json.loads((tmp_path / recorded_cluster.READING).read_text())
+    assert all(recorded.values())
+    with recorded_cluster.running([sys.executable, "-m", "klamm"], tmp_path) as cluster:
+        assert cluster.read() == recorded
+        cluster.produce(1)
