@@ -44,7 +44,7 @@ run: $(VENV)/.installed ## a broker on 127.0.0.1:9092 with its data in ./data
 	$(BIN)/klamm start --data-dir data --port 9092
 
 test: $(VENV)/.test-installed ## the tests that need only Python
-	$(BIN)/python -m tests
+	$(BIN)/python -m tests --many-descriptors
 
 check: lint types contracts test ## all checks that need only Python
 
@@ -102,6 +102,7 @@ soak-compat: $(STAMP)
 	$(BIN)/python -m pytest compat --soak -n 3 --dist loadfile -p no:cacheprovider \
 		--ignore compat/features/image --ignore compat/features/systems --ignore compat/features/packages
 	$(BIN)/python -m pytest compat/features/proxy -p no:cacheprovider --target kafka
+	$(BIN)/python -m compat.kafka_python.new_consumers
 
 soak-kills: $(STAMP)
 	$(BIN)/python -m compat.kill_loop --target klamm --rounds 20

@@ -1,6 +1,7 @@
 """The tests run under the conditions that users have, and a run that checks nothing fails. See conftest.py."""
 
 import os
+import runpy
 import shutil
 import subprocess
 import sys
@@ -43,3 +44,22 @@ def test_many_descriptors_are_open_on_request(tmp_path):
 def test_a_run_that_skips_everything_fails(tmp_path):
     done = run_pytest(tmp_path, "def test_skipped(): pytest.skip()")
     assert done.returncode == pytest.ExitCode.NO_TESTS_COLLECTED and "nothing was checked" in done.stdout
+
+
+@pytest.mark.parametrize(
+    ("module", "option"),
+    [
+        ("tests.sim.log", "--rounds=0"),
+        *((f"tests.sim.{name}", "--seeds=0") for name in ("nodes", "raft", "replication", "shortcut", "groups")),
+        ("compat.chaos.kill_loop", "--rounds=0"),
+        ("compat.chaos.rolling_restart", "--times=0"),
+        ("compat.storage.compaction", "--rounds=0"),
+        ("compat.storage.disk_errors", "misspelt"),
+    ],
+)
+@pytest.mark.posix("some of these commands do not run there")
+@pytest.mark.filterwarnings("ignore:.*found in sys.modules")
+def test_a_command_refuses_to_check_nothing(module, option, monkeypatch):
+    monkeypatch.setattr(sys, "argv", [module, option])
+    with pytest.raises(SystemExit, match="2"):
+        runpy.run_module(module, run_name="__main__", alter_sys=True)

@@ -13,13 +13,14 @@ from typing import Any
 from compat.chaos.load import SETTINGS
 from compat.chaos.loop import Row
 from compat.harness.cluster import ClusterTarget
+from compat.harness.counts import at_least_one
 from compat.harness.kafka_cluster import KafkaCluster
 from compat.harness.klamm_cluster import KlammCluster
 from compat.harness.targets import KafkaTarget, KlammTarget, ProcessTarget
 
-_OPTIONS: Mapping[str, tuple[type, str]] = {
-    "rounds": (int, "the number of faults"),
-    "rate": (int, "records per second"),
+_OPTIONS: Mapping[str, tuple[Callable[[str], object], str]] = {
+    "rounds": (at_least_one, "the number of faults"),
+    "rate": (at_least_one, "records per second"),
     "seed": (int, "chooses the faults and their moments"),
     "controllers": (int, "the number of separate controllers"),
     "json": (Path, "also write the totals to this file"),

@@ -68,7 +68,9 @@ def merged(first: Result, second: Result) -> Result:
 
 
 def held(suite: str, version: str, target: str, lists: Lists, run: Run, wanted: Collection[str] | None = None) -> int:
-    """Run the tests and print what is not plainly well, then a line of JSON with the totals. Status 1: a test is lost.
+    """Run the tests and print what is not plainly well, then a line of JSON with the totals.
+
+    The status is 1 if a test is lost, or if none has passed.
 
     A test that must pass and did not gets one more try, without the others: clients' own tests have limits of a second
     or two, which a busy machine does not always keep.
@@ -90,7 +92,7 @@ def held(suite: str, version: str, target: str, lists: Lists, run: Run, wanted: 
     }  # fmt: skip
     print(json.dumps(summary))
     sys.stdout.flush()
-    return 1 if lost else 0
+    return 1 if lost or not result.passed else 0
 
 
 def _tell(lists: Lists, target: str, result: Result, lost: set[str]) -> None:

@@ -41,7 +41,7 @@ SLOW = (
 )  # fmt: skip
 """Cases that `--short` leaves out, besides those that need a second pair of brokers."""
 SHORT_S = 45.0
-"""No case of `--short` begins later than that after the start: it ends within a minute on a busy machine, too."""
+"""No case of `--short` begins later than that after the servers are ready."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -58,7 +58,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--disposable", action="store_true", help=DISPOSABLE_HELP)
     parser.add_argument("--provider", choices=providers.PROVIDERS, default="auto", help="where Kafka comes from")
-    parser.add_argument("--short", action="store_true", help="lowest and highest versions only; ends within a minute")
+    parser.add_argument("--short", action="store_true", help="lowest and highest versions only; about a minute")
     parser.add_argument("--only", action="append", metavar="PATTERN", help="only these cases and suites ('fetch.*')")
     parser.add_argument("--no-suites", action="store_true", help="leave the client suites out")
     parser.add_argument(
@@ -116,7 +116,12 @@ def run(options: argparse.Namespace) -> int:
     sys.stdout.write(text.table(report))
     other_texts = _is_ours(report["target"], report["against"]) and report.get("texts", {}).get("unexplained")
     lost = any(suite["lost"] for suite in report["suites"])
-    return 1 if report["unexplained"] or report["broken"] or other_texts or lost else 0
+    if report["unexplained"] or report["broken"] or other_texts or lost:
+        return 1
+    if not report["answers"] and not any(suite.get("target", {}).get("passed") for suite in report["suites"]):
+        sys.stderr.write("klamm compat: nothing was compared, because every case and suite was skipped\n")
+        return 2
+    return 0
 
 
 def _is_ours(target: str, against: str) -> bool:
@@ -210,7 +215,6 @@ def _cases_report(
     errors = Errors()
     broken: dict[str, str] = {}
     report: dict[str, Any] = {}
-    deadline = time.monotonic() + SHORT_S if options.short else math.inf
     usual = {name: case for name, case in cases.items() if name not in SPECIAL}
     # What may bring a server down comes last.
     usual = dict(sorted(usual.items(), key=lambda item: item[0].startswith("odd_frames.")))
@@ -220,7 +224,7 @@ def _cases_report(
             if prefix := pair.plan().prefix:
                 report["prefix"] = prefix
                 _note(f"the cases change only what begins with {prefix}, and remove it at the end\n")
-            _run_cases(pair, usual, card, errors, broken, options.short, deadline)
+            _run_cases(pair, usual, card, errors, broken, options.short)
             if options.random:
                 report["random"] = search(pair, card, options.random, options.seed, _note, _random_apis(options))
             report |= coverage(pair, card)
@@ -231,7 +235,7 @@ def _cases_report(
                 card.add(name, [], [], "it takes a broker with settings of its own")
         elif special:
             with pairs.running(wanted, settings, broken) as pair:
-                _run_cases(pair, special, card, errors, broken, options.short, deadline)
+                _run_cases(pair, special, card, errors, broken, options.short)
     return report | {
         **card.as_json(),
         "errors": errors.as_json(),
@@ -247,9 +251,9 @@ def _run_cases(
     errors: Errors,
     broken: dict[str, str],
     is_short: bool,
-    deadline: float,
 ) -> None:
-    """The cases that begin before the deadline (monotonic seconds)."""
+    """Run the cases on a pair that has started. With `is_short`, leave out those that would begin after SHORT_S."""
+    deadline = time.monotonic() + SHORT_S if is_short else math.inf
     plan = pair.plan(is_short=is_short)
     for number, (name, case) in enumerate(cases.items(), 1):
         if time.monotonic() > deadline:

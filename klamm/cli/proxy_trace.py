@@ -18,7 +18,10 @@ if TYPE_CHECKING:
 
 
 def run_trace(args: argparse.Namespace, to: Address | None, access: Access) -> int:
-    """Returns the exit status: 0 if all responses are equal, else 1. Raises RuleError, TraceError, OSError."""
+    """Returns the exit status: 0 if there are responses and all are equal, else 1.
+
+    Raises RuleError, TraceError, OSError.
+    """
     from klamm.proxy.trace import TraceError, read_trace
     from klamm.system.text_files import EncodingError, decode_text
 
@@ -74,7 +77,9 @@ def _replay(args: argparse.Namespace, trace: Trace, to: Address, access: Access)
             f"{totals['settled']} recorded while the server was starting, {totals['asked_again']} requests repeated, "
             f"{totals['left_out']} not in the trace"
         )
-    return 1 if result.different else 0
+    if not result.comparisons:
+        print(f"klamm: nothing was compared: {args.trace} has no request with a response", file=sys.stderr)
+    return 1 if result.different or not result.comparisons else 0
 
 
 def _show(args: argparse.Namespace, trace: Trace) -> int:

@@ -112,3 +112,8 @@ def test_beside_a_running_broker(tmp_path: Path, capsys: pytest.CaptureFixture[s
         os.kill(broker.pid, signal.SIGTERM)
         assert broker.wait(20) == 0
     assert main(["log", "verify", "--deep", str(data)]) == 0
+
+
+@pytest.mark.parametrize("command", [["verify"], ["dump"], ["repair"], ["repair", "--dry-run"]])
+def test_no_tool_passes_on_a_folder_without_data(command, tmp_path):
+    assert main(["log", *command, str(tmp_path)]) != 0

@@ -249,3 +249,11 @@ def test_a_trace_replaces_only_an_earlier_trace(
     file.write_text('{"klamm_trace":1}\nan earlier event\n')
     ProxyProcess(tmp_path, cluster.bootstrap_servers, "--record", str(file)).stop()
     assert json.loads(file.read_text())["to"] == cluster.bootstrap_servers
+
+
+@pytest.mark.posix("a test cannot send Ctrl-C to one child")
+def test_a_replay_that_compares_nothing_fails(cluster, tmp_path, capsys):
+    trace = tmp_path / "a.trace"
+    ProxyProcess(tmp_path, cluster.bootstrap_servers, "--record", str(trace)).stop()
+    status, _, err = run("replay", str(trace), "--to", cluster.bootstrap_servers, capsys=capsys)
+    assert status == 1 and "nothing was compared" in err

@@ -133,6 +133,8 @@ def main():
     if options.only:
         named = {line.partition("  ")[2] for line in options.only.read_text().splitlines()}
         mutants = [mutant for mutant in mutants if mutant.name in named]
+    if not mutants:
+        parser.error("there is no mutant to try" + (f": {options.only} names none" if options.only else ""))
     trial = Trial(sources, [mutant for mutant in mutants if mutant.name not in left], options)
     tests = [str(path) for pattern in subject["tests"] for path in sorted(ROOT.glob(pattern))]
     if status := pytest.main(["-qq", "--assert=plain", "--tb=no", "-p", "no:cacheprovider", *tests], [trial]):

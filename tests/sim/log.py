@@ -12,6 +12,7 @@ import time
 from collections import Counter
 from contextlib import nullcontext
 
+from compat.harness.counts import at_least_one
 from tests.sim.log_busy import BusyCompactingWorld, BusyWorld
 from tests.sim.log_compaction import CompactingWorld
 from tests.sim.log_ledger import Violation
@@ -52,7 +53,7 @@ def run_rounds(rounds: int, first_seed: int, is_busy: bool = False) -> Counter[s
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.sim.log", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=1000)
+    parser.add_argument("--rounds", type=at_least_one, default=1000)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--busy", action="store_true", help="on a disk that neither renames nor removes open files")
     parser.add_argument("--plant", choices=sorted(PLANTS), help="break the log on purpose: it must be found out")

@@ -21,6 +21,7 @@ from collections.abc import Coroutine, Iterable, Mapping
 from contextlib import nullcontext
 from typing import Any
 
+from compat.harness.counts import at_least_one
 from tests.sim import sim_admin, sim_consumer, sim_faults
 from tests.sim.nodes_plants import PLANTS, planted
 from tests.sim.sim_admin import Admin
@@ -359,7 +360,7 @@ def failing(
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.sim.nodes", description="simulate whole nodes")
-    parser.add_argument("--seeds", type=int, default=20)
+    parser.add_argument("--seeds", type=at_least_one, default=20)
     parser.add_argument("--from", type=int, default=0, dest="first")
     parser.add_argument("--layout", choices=LAYOUTS, help="these nodes, whatever the seed says")
     parser.add_argument("--plant", choices=sorted(PLANTS), help="break the nodes on purpose: it must be found out")

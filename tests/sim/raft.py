@@ -14,6 +14,7 @@ import time
 import traceback
 from collections.abc import Iterable
 
+from compat.harness.counts import at_least_one
 from klamm.kproto.errors import KafkaError
 from klamm.metadata.raft import messages as m
 from klamm.metadata.raft.events import Propose, RaftError, Resign
@@ -194,7 +195,7 @@ def failing(seeds: Iterable[int]) -> tuple[int, str] | None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description="simulate the Raft core")
-    parser.add_argument("--seeds", type=int, default=200)
+    parser.add_argument("--seeds", type=at_least_one, default=200)
     parser.add_argument("--from", type=int, default=0, dest="first")
     parser.add_argument("--trace", action="store_true", help="print every change of role")
     options = parser.parse_args()

@@ -14,6 +14,7 @@ import time
 import traceback
 from collections.abc import Callable, Iterable
 
+from compat.harness.counts import at_least_one
 from tests.sim.replication_checks import Violation
 from tests.sim.replication_controller import CONTROLLER
 from tests.sim.replication_world import SimBroker, World
@@ -161,7 +162,7 @@ def failing(seeds: Iterable[int]) -> tuple[int, str] | None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description="simulate replication")
-    parser.add_argument("--seeds", type=int, default=200)
+    parser.add_argument("--seeds", type=at_least_one, default=200)
     parser.add_argument("--from", type=int, default=0, dest="first")
     options = parser.parse_args()
     began, failed = time.perf_counter(), 0

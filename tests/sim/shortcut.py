@@ -31,6 +31,7 @@ if _MODULE := os.environ.get("KLAMM_SANITIZED_MODULE"):  # before klamm looks fo
     _spec = importlib.util.spec_from_file_location("klamm.native._native", _MODULE)
     sys.modules[_spec.name] = importlib.util.module_from_spec(_spec)
 
+from compat.harness.counts import at_least_one
 from klamm import native
 from klamm.kproto import errors, records
 from klamm.kproto import metadata_records as m
@@ -467,7 +468,7 @@ def run_sanitized(arguments: list[str]) -> subprocess.CompletedProcess[str]:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("--seeds", type=int, default=100)
+    parser.add_argument("--seeds", type=at_least_one, default=100)
     parser.add_argument("--from", dest="first", type=int, default=0)
     parser.add_argument("--sanitize", action="store_true")
     options = parser.parse_args()

@@ -17,6 +17,7 @@ from contextlib import nullcontext
 from types import SimpleNamespace
 from typing import Any
 
+from compat.harness.counts import at_least_one
 from tests.sim import nodes
 from tests.sim.sim_client import Client, NotNow
 from tests.sim.sim_committed import CommittedReader, committed_rows
@@ -146,7 +147,7 @@ def run(seed: int, new_world: NewWorld = TransactionWorld, *, is_traced: bool = 
 def main(program: str, new_world: NewWorld) -> int:
     """The command that runs worlds of one kind."""
     parser = argparse.ArgumentParser(prog=f"python -m tests.sim.{program}", description=f"simulate {program}")
-    parser.add_argument("--seeds", type=int, default=20)
+    parser.add_argument("--seeds", type=at_least_one, default=20)
     parser.add_argument("--from", type=int, default=0, dest="first")
     parser.add_argument("--plant", choices=sorted(PLANTS), help="break the nodes on purpose: it must be found out")
     parser.add_argument("--trace", action="store_true", help="print what happens, and what the nodes log")

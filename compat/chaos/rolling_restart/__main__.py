@@ -16,6 +16,7 @@ from compat.chaos.load import GROUP, OTHER_GROUP, ClusterLoad
 from compat.chaos.loop import Row, ms_between, run_rounds
 from compat.chaos.workers import KafkaPythonGroup, LibrdkafkaGroup
 from compat.harness.cluster import ClusterTarget
+from compat.harness.counts import at_least_one
 
 # librdkafka leaves these errors of a commit to its user, on real Kafka too: the coordinator has moved, and loads.
 _TO_BE_COMMITTED_AGAIN = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_LOAD_IN_PROGRESS)
@@ -66,7 +67,7 @@ def run(load: ClusterLoad, times: int = 1) -> Row:
 
 def main() -> int:
     parser = parser_with(__doc__, rate=2000, controllers=0)
-    parser.add_argument("--times", type=int, default=1, help="how often each broker is restarted")
+    parser.add_argument("--times", type=at_least_one, default=1, help="how often each broker is restarted")
     options = parser.parse_args()
     cluster = cluster_of(options.target, controllers=options.controllers)
     return carry_out(cluster, lambda: run(strict_load(cluster, options.rate), options.times), options)

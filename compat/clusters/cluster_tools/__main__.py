@@ -24,6 +24,8 @@ def main() -> int:
     given = parser.parse_args()
     layout = given.layout
     parts = [part for part in LAYOUTS[layout].parts if not given.parts or part.__name__ in given.parts]
+    if unknown := set(given.parts).difference(part.__name__ for part in parts):
+        parser.error(f"{layout} has no part called {', '.join(sorted(unknown))}")
     known = {} if given.record else recorded(layout)
     began = time.monotonic()
     count = found = 0

@@ -12,6 +12,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from compat.harness.counts import at_least_one
 from compat.storage.compaction.rounds import Round, run, run_with_small_map
 from compat.storage.librdkafka import CODECS
 
@@ -30,9 +31,9 @@ def report(done: Round) -> str:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--records", type=int, default=100_000)
-    parser.add_argument("--keys", type=int, default=1000)
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--records", type=at_least_one, default=100_000)
+    parser.add_argument("--keys", type=at_least_one, default=1000)
+    parser.add_argument("--rounds", type=at_least_one, default=3)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--uncompressed", action="store_true", help="no codecs: whole files are compared byte by byte")
     parser.add_argument("--small-map", action="store_true", help="and once with more keys than a pass can hold")

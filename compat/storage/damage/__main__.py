@@ -58,6 +58,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
             "unexplained": unexplained_of(verdicts),
         }  # fmt: skip
         options.json.write_text(json.dumps(told, indent=1) + "\n")
+    if not verdicts and not nodes:
+        print("nothing was compared: --copies and --node-cases are 0")
+        return 2
     return 1 if totals["unexplained"] or node_totals["unexplained"] else 0
 
 

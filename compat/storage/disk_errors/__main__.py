@@ -24,13 +24,16 @@ def main() -> int:
     parser.add_argument("--keep", action="store_true", help="leave the brokers' directories")
     options = parser.parse_args()
     recorded = json.loads(RECORDED.read_text()) if RECORDED.exists() else {}
-    failed = 0
+    if unknown := set(options.scenarios).difference(scenario.name for scenario in SCENARIOS):
+        parser.error(f"no scenario is called {', '.join(sorted(unknown))}")
+    failed = ran = 0
     for scenario in SCENARIOS:
         if options.scenarios and scenario.name not in options.scenarios:
             continue
         if scenario.second_size_mib and os.geteuid() != 0:
             print(f"{scenario.name}: skipped, mounting takes root")
             continue
+        ran += 1
         seen = {}
         for kind in ("klamm", "kafka") if options.target == "both" else (options.target,):
             began = time.monotonic()
@@ -45,7 +48,7 @@ def main() -> int:
             for line in differences(scenario.name, seen["klamm"], expected):
                 failed += 1
                 print(f"DIFFERENCE {scenario.name}: {line}")
-    return 1 if failed else 0
+    return 1 if failed or not ran else 0
 
 
 if __name__ == "__main__":

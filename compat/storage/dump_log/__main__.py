@@ -11,6 +11,7 @@ from pathlib import Path
 
 from compat.clients.java.tools import Cli, Tools
 from compat.harness.connection import GROUP, alter
+from compat.harness.counts import at_least_one
 from compat.storage.builder import Builder
 from compat.storage.dump_log.damaging import damaged_copy
 from compat.storage.dump_log.run import Report, compare_directory
@@ -64,7 +65,7 @@ def compare_damaged(tools: Tools, directory: Path, seeds: range, report: Report)
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m compat.dump_log", description=__doc__)
     parser.add_argument("--seed", type=int, default=1, help="of the data and of the damage (default: 1)")
-    parser.add_argument("--size", type=int, default=1, help="scales the numbers of records (default: 1)")
+    parser.add_argument("--size", type=at_least_one, default=1, help="scales the numbers of records (default: 1)")
     parser.add_argument("--damaged", type=int, default=200, help="number of damaged copies (default: 200)")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="make the directories here and leave them")
     args = parser.parse_args()

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from compat.clients.java.tools import Tools
+from compat.harness.counts import at_least_one
 from compat.storage.builder import COMPACTED, TOPICS
 from compat.storage.dump_log.__main__ import make_directories
 from compat.storage.dump_log.damaging import damage
@@ -140,7 +141,7 @@ def play(source: Path, seed: int) -> str:
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m compat.dump_log.repairing", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=10, help="(default: 10)")
+    parser.add_argument("--rounds", type=at_least_one, default=10, help="(default: 10)")
     parser.add_argument("--seed", type=int, default=1, help="of the data and of the first round (default: 1)")
     args = parser.parse_args()
     place = Path(tempfile.mkdtemp(prefix="log-repair-source-"))

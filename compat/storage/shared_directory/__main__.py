@@ -12,6 +12,7 @@ import tempfile
 from pathlib import Path
 
 from compat.clients.java.tools import Tools
+from compat.harness.counts import at_least_one
 from compat.storage.shared_directory.story import Row, Story, Turn, tell
 
 _HEAD = ("life", "facts", "differ", "files", "batches", "faults", "seconds")
@@ -21,7 +22,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--first", choices=["kafka", "klamm", "both"], default="both", help="who makes the data")
     parser.add_argument("--turns", type=int, default=4, help="lives in turns after the first ones")
-    parser.add_argument("--size", type=int, default=2, help="scales the numbers of records")
+    parser.add_argument("--size", type=at_least_one, default=2, help="scales the numbers of records")
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
     print(_line(_HEAD), flush=True)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import select
+import selectors
 import socket
 import struct
 from collections.abc import Iterator
@@ -172,10 +172,12 @@ def test_others_are_served_meanwhile() -> None:
         host, _, port = cluster.bootstrap_servers.rpartition(":")
         with socket.create_connection((host, int(port)), timeout=60) as client, WireClient(f"{host}:{port}") as other:
             client.sendall(frame(route, names))
-            served = 0
-            while not select.select([client], [], [], 0)[0]:
+            served, selector = 0, selectors.DefaultSelector()
+            selector.register(client, selectors.EVENT_READ)
+            while not selector.select(0):
                 other.ask(ApiVersionsRequest(), 0, ApiVersionsResponse)
                 served += 1
+            selector.close()
             assert served > 20
 
 

@@ -24,7 +24,7 @@ def main() -> int:
     options = parser.parse_args()
     if min(options.count, options.jobs) < 1 or options.steps < 0:
         parser.error("--count and --jobs must be at least 1, and --steps at least 0")
-    has_differences = False
+    has_failed = False
     for kind in dict.fromkeys(options.kind or KINDS):
         with started(options.jobs, options.klamm) as pairs:
             began, compared, different, undecided = time.monotonic(), 0, 0, Counter[str]()
@@ -35,13 +35,13 @@ def main() -> int:
                     different += 1
                     steps = "".join(f"    {step}\n" for step in outcome.steps[::-1][: options.steps][::-1])
                     print(f"--kind {kind} --seed {seed}\n{steps}{outcome.difference}\n", flush=True)
-        has_differences |= bool(different)
+        has_failed |= bool(different) or not compared
         seconds = time.monotonic() - began
         print(f"{kind}: {options.count} sequences, {compared} comparisons, {different} differences, {seconds:.0f} s")
         for reason, count in undecided.items():
             print(f"  {count} ended early: {reason}")
         sys.stdout.flush()
-    return int(has_differences)
+    return int(has_failed)
 
 
 if __name__ == "__main__":
