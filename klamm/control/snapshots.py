@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from klamm.control import remedies, sequences
 from klamm.control.ageing import Aged, remember_ages
+from klamm.control.client_connections import ClientConnections
 from klamm.control.deletion_report import report_deletion
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.hold import hold_requests, released_at_exit
@@ -26,7 +27,6 @@ from klamm.kproto.errors import KafkaError
 from klamm.log.disk.log_ages import LogAges
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.image.image import MetadataImage
-from klamm.runtime.network import kept_open
 from klamm.server.broker import Broker
 from klamm.server.topic_listing import INTERNAL_TOPICS
 from klamm.tuples import NamedTuple
@@ -75,7 +75,8 @@ async def snapshot(order: Order) -> dict[str, Any]:
 
     taken = order.cluster.kept(Snapshots).taken
     async with released_at_exit(order):
-        await _quiesce(order, nodes)
+        await _drain(order)
+        await _hold(order, nodes)
         await order.settle()
         await await_replication(order)
         taken.append(await order.until(take))
@@ -89,10 +90,12 @@ async def restore(order: Order, *, id: int, details: bool = False) -> dict[str, 
         raise ControlError(NOT_FOUND, f"there is no snapshot {id}: {ids}")
     wanted = kept.taken[id - 1]
     async with contextlib.AsyncExitStack() as fetches:
-        with contextlib.ExitStack() as connections:
+        with ClientConnections() as connections:
             async with released_at_exit(order):
                 await _start_stopped(order, nodes)
-                await _quiesce(order, nodes)
+                await _drain(order)
+                await connections.pause(order, _brokers(nodes))
+                await _hold(order, nodes)
                 members = await remedies.FormerMembers.of(order)
                 await reserve_schema_ids(order)
                 known = await _end_all(order, nodes, connections)
@@ -102,6 +105,7 @@ async def restore(order: Order, *, id: int, details: bool = False) -> dict[str, 
                     node.disk = wanted.disks[node.serving.node_id].copy()
                 order.waits_for("the nodes are starting")
                 await _start_all(order.cluster, nodes)
+                connections.attach(_brokers(nodes))
                 await remedies.continue_metadata(order, known, wanted.image, kept.epochs)
                 await remedies.continue_producers(order, known)
                 await fetches.enter_async_context(members.expelled(order))
@@ -128,31 +132,30 @@ async def _start_stopped(order: Order, nodes: Sequence[Node]) -> None:
         await abort_transactions(order)
 
 
-async def _quiesce(order: Order, nodes: Sequence[NodeInMemory]) -> None:
-    """Hold all client requests at a moment without an open transaction. Raises ControlError if one does not end.
+async def _drain(order: Order) -> None:
+    """Give open transactions half of the timeout to end, so that the control has the other half."""
+    await drain_transactions(order, 500 * order.timeout_s, math.inf)
 
-    Open transactions get half of the timeout, so that the control has the other half.
-    """
+
+async def _hold(order: Order, nodes: Sequence[NodeInMemory]) -> None:
+    """Hold all client requests, and wait until all transactions have ended. Raises ControlError if one is open."""
 
     async def check() -> None:
         _check_transactions(nodes)
 
-    await drain_transactions(order, 500 * order.timeout_s, math.inf)
     await hold_requests(order, None)
     await order.until(check)
 
 
-async def _end_all(order: Order, nodes: Sequence[NodeInMemory], connections: contextlib.ExitStack) -> remedies.Known:
-    """Kill all nodes, and return what they knew. Clients notice that only when `connections` is closed."""
+async def _end_all(order: Order, nodes: Sequence[NodeInMemory], connections: ClientConnections) -> remedies.Known:
+    """Kill all nodes, and return what they knew."""
     watchers: list[sequences.BrokerSequences] = await order.cluster.on_running(sequences.watcher)
 
     async def attempt() -> dict[str, Transaction]:
         _check_transactions(nodes)
         transactions = remedies.transactions_of(_brokers(nodes))
         for broker in _brokers(nodes):
-            # Clients connect again when the nodes are back: kafka-python raises from poll if it is refused.
-            transports = (each.transport for _, each in broker.listeners.connections())
-            connections.enter_context(kept_open(filter(None, transports)))
+            connections.detach(broker)
         await asyncio.gather(*(order.cluster.end_node(node, is_clean=False) for node in nodes))
         return transactions
 

@@ -105,14 +105,19 @@ class TcpNetwork:
             keep_from_forks(transport.get_extra_info("socket"))
 
 
+def can_outlive_listener(transport: asyncio.BaseTransport | None) -> bool:
+    """Return whether a connection can stay open while its port is bound again. Windows keeps the port in use."""
+    return os.name == "posix" and transport is not None and transport.get_extra_info("socket") is not None
+
+
 @contextlib.contextmanager
 def kept_open(transports: Iterable[asyncio.BaseTransport]) -> Iterator[None]:
-    """Their peers notice no close before the end of the block. Not on Windows, where their ports would stay in use."""
+    """Keep the peers of these transports from noticing a close before the end of the block, where that is possible."""
     with contextlib.ExitStack() as copies:
-        for transport in transports if os.name == "posix" else ():
-            if (own := transport.get_extra_info("socket")) is not None:
-                with contextlib.suppress(OSError):  # it is closed, or no descriptor is free
-                    copies.enter_context(keep_from_forks(socket.fromfd(own.fileno(), own.family, own.type)))
+        for transport in filter(can_outlive_listener, transports):
+            own = transport.get_extra_info("socket")
+            with contextlib.suppress(OSError):  # it is closed, or no descriptor is free
+                copies.enter_context(keep_from_forks(socket.fromfd(own.fileno(), own.family, own.type)))
         yield
 
 

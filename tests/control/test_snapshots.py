@@ -167,6 +167,21 @@ def test_schemas_return():
         assert call("/subjects/c/versions", {"schema": '"long"'})["id"] > 1
 
 
+@pytest.mark.parametrize("secure", [None, pytest.param("mtls,acl", marks=pytest.mark.slow)])
+def test_connections_stay_open(secure):
+    with Cluster(topics=["t"], config=CONFIG, secure=secure) as cluster:
+        errors = []
+        producer = producer_of(cluster, error_cb=errors.append)
+        with member(cluster, error_cb=errors.append, **{"fetch.wait.max.ms": 10_000}) as reader:
+            snapshot = cluster.snapshot()
+            for value in (b"a", b"b"):
+                producer.produce("t", value)
+                assert producer.flush(30) == 0
+                cluster.wait(group="g", lag=0)
+                cluster.restore(snapshot)
+            assert (reader.values, errors) == ([b"a", b"b"], [])
+
+
 def refused(control, *arguments):
     with pytest.raises(ControlError) as raised:
         control(*arguments, timeout=1)

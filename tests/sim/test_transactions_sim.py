@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from tests.sampling import sampled
-from tests.sim import controls, groups, registrations, shares, transactions
+from tests.sim import controls, groups, registrations, resets, shares, transactions
 from tests.sim.sim_history import Violation
 from tests.sim.transactions_plants import PLANTS, planted
 
@@ -39,6 +39,8 @@ CAUGHT: dict[str, tuple[str, int, int]] = {
     "age records from after an advance": ("controls", 1, 20),
     "forget the age in a restart": ("controls", 7, 60),
     "compact only the leader": ("controls", 0, 40),
+    "accept any sequence after a control": ("resets", 0, 10),
+    "hold no client during a control": ("resets", 0, 20),
 }
 """Bug: the simulation and a seed that find it, and within how many it must be found when the nodes have changed."""
 WORLDS = {
@@ -47,7 +49,7 @@ WORLDS = {
     "shares": shares.ShareWorld,
     "registrations": registrations.RegistryWorld,
 }
-ALL_WORLDS = {**WORLDS, "controls": controls.ControlWorld}
+ALL_WORLDS = {**WORLDS, "controls": controls.ControlWorld, "resets": resets.ResetWorld}
 
 
 @pytest.fixture(autouse=True)
@@ -81,6 +83,17 @@ def test_seeds(program: str, number: int) -> None:
 def test_seeds_with_controls(number: int) -> None:
     """Three nodes without faults, and one node without and with."""
     assert failing("controls", [int(os.environ.get("KLAMM_SIM_SEED", "1000")) + number]) == ""
+
+
+@pytest.mark.parametrize("number", range(4))
+@pytest.mark.slow
+def test_seeds_with_busy_producers(number: int) -> None:
+    assert failing("resets", [int(os.environ.get("KLAMM_SIM_SEED", "1000")) + number]) == ""
+
+
+@pytest.mark.slow
+def test_a_batch_whose_topic_is_deleted_during_its_verification_can_be_retried() -> None:
+    assert failing("resets", [0, 7]) == ""
 
 
 @pytest.mark.slow

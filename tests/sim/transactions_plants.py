@@ -21,6 +21,7 @@ from klamm.log.producers.producer_state import ProducerState
 from klamm.log.segment.txn_index import TxnIndex
 from klamm.registry import remote_store
 from klamm.registry.schemas_log import SchemasLog
+from klamm.server.network.injected_fault import BrokerFaults
 
 Planting = Callable[[], AbstractContextManager[object]]
 
@@ -92,6 +93,8 @@ PLANTS: dict[str, Planting] = {
         PartitionLog, "added_ms", lambda log, _: log.log_dir.ages.advances.sums_ms[-1]
     ),
     "forget the age in a restart": _replaced(ageing, "_resume", lambda *_: iter(())),
+    "accept any sequence after a control": _replaced(ProducerState, "_last_before", lambda *_: 1 << 30),
+    "hold no client during a control": _replaced(BrokerFaults, "is_held", lambda *_: False),
     "compact only the leader": _replaced(
         compaction, "_logs", lambda inside, topic: [led.log for led in inside.broker.replicas if led.topic == topic]
     ),

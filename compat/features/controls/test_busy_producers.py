@@ -4,12 +4,13 @@ KLAMM_RESETS is the number of rounds of the soak test (default: 100).
 """
 
 import os
+import signal
 import subprocess
 import sys
 import threading
 import time
 from collections import Counter
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -44,12 +45,12 @@ class BusyProducer:
             options = ["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
             command = ["java", *options, "-cp", kafka_jars.classpath(kafka_jars.KAFKA, classes), "BusyProducer"]
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL}
-        self._process = subprocess.Popen([*command, servers, self.topic, kind], text=True, **pipes)
+        self.process = subprocess.Popen([*command, servers, self.topic, kind], text=True, **pipes)
         self._reader = threading.Thread(target=self._read)
         self._reader.start()
 
     def _read(self):
-        for line in self._process.stdout:
+        for line in self.process.stdout:
             word, _, rest = line.strip().partition(" ")
             if word == "acked":
                 self.acked.append(rest)
@@ -58,14 +59,14 @@ class BusyProducer:
             elif word == "restarted":
                 self.restarts += 1
 
-    def acked_since(self, time_us):
-        return [value for value in list(self.acked) if sent_us(value) >= time_us]
+    def acked_since(self, time_us, last=None):
+        return [value for value in self.acked[-last if last else 0 :] if sent_us(value) >= time_us]
 
     def await_acks(self, time_us):
         wait_until(
-            lambda: len(self.acked_since(time_us)) >= 2 * busy_producer.WINDOW,
+            lambda: len(self.acked_since(time_us, 100)) >= 2 * busy_producer.WINDOW,
             lambda: f"acknowledgements for {self.topic}, whose errors are {self.failures}",
-            timeout_s=30,
+            timeout_s=60,
         )
 
     def check(self, cluster, time_us):
@@ -84,9 +85,22 @@ class BusyProducer:
         return len(acked)
 
     def close(self):
-        self._process.kill()
+        self.process.kill()
         self._reader.join()
-        self._process.communicate()
+        self.process.communicate()
+
+
+@contextmanager
+def stopped(producers):
+    """Stop the processes while their topics are read, or these would grow faster than that. Then await full speed."""
+    for producer in producers:
+        producer.process.send_signal(signal.SIGSTOP)
+    yield
+    continued_us = time.time_ns() // 1000
+    for producer in producers:
+        producer.process.send_signal(signal.SIGCONT)
+    for producer in producers:
+        producer.await_acks(continued_us)
 
 
 def run_rounds(control, brokers, rounds):
@@ -112,8 +126,11 @@ def run_rounds(control, brokers, rounds):
             for fault, producer in zip(faults, producers, strict=True):
                 producer.await_acks(returned_us)
                 cluster.wait(fault=fault, timeout=60)
-                producer.await_acks(time.time_ns() // 1000)
-            checked += sum(producer.check(cluster, returned_us) for producer in producers)
+            injected_us = time.time_ns() // 1000
+            for producer in producers:
+                producer.await_acks(injected_us)
+            with stopped(producers):
+                checked += sum(producer.check(cluster, returned_us) for producer in producers)
         restarts = {each.topic: (each.restarts, dict(each.failures)) for each in producers if each.failures}
         print(f"{rounds} of {control} on {brokers} brokers: {checked} records stored once; errors: {restarts}")
         assert not [each.failures for each in producers if each.failures and not each.is_transactional]

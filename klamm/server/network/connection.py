@@ -36,7 +36,7 @@ MAX_IN_FLIGHT: Final = 256
 """The limit of pending requests of a connection; more stay in the socket."""
 MAX_IN_FLIGHT_BYTES: Final = 8 * 1024 * 1024
 """The limit of their size: a client with a long pipeline must not fill the memory while the disk is slow."""
-_PEER, _IN_FLIGHT, _MEMORY, _CLOSING, _ORDER, _MUTED = 1, 2, 4, 8, 16, 32
+_PEER, _IN_FLIGHT, _MEMORY, _CLOSING, _ORDER, _MUTED, _SUSPENDED = 1, 2, 4, 8, 16, 32, 64
 """Reasons not to read."""
 _SHORT_READ_BYTES: Final = 8192
 """The shortcut serves so many bytes in well under a millisecond."""
@@ -320,6 +320,34 @@ class Connection(Stream):
         """
         self._slots.append(_Slot(-1, 0))
         self._pending_count += 1
+
+    # --- moving to another node of this process, in a restore
+
+    def suspend(self) -> None:
+        """Read no further requests until `proceed`, and end a long poll."""
+        self.pause(_SUSPENDED)
+        if self.long_poll is not None and self._pending_count:
+            self.long_poll.follow()
+
+    def proceed(self) -> None:
+        if self.long_poll is not None and not self._postponed and not self.has_eof:
+            self.long_poll.is_followed = False
+        self.resume(_SUSPENDED)
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a request that was read has no response yet."""
+        return bool(self._slots or self._postponed)
+
+    def detach(self) -> asyncio.Transport | None:
+        """Give up a suspended connection without closing it. Returns None if it is not between two requests."""
+        transport, frames = self.transport, self._frames
+        if transport is None or transport.is_closing() or self.is_busy or frames.tail or frames.is_large:
+            return None
+        transport.set_protocol(asyncio.Protocol())
+        self._is_ended = True
+        self.connection_lost(None)
+        return transport
 
     # --- serving
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Callable
 from typing import Final, Protocol
@@ -109,6 +110,14 @@ class Listener:
         connection = self._connections[self._next_id] = Connection(self, self._next_id)
         self._quotas.accepted(self.name)
         return connection
+
+    def adopt(self, transport: asyncio.Transport) -> None:
+        """Serve a connection that an earlier node of this process has accepted; see `Connection.detach`."""
+        connection = self._connection()
+        transport.set_protocol(connection)
+        connection.connection_made(transport)
+        if connection.is_open:
+            transport.resume_reading()
 
     def opened(self, connection: Connection) -> bool:
         """Check the limits of a new connection. False closes it, also after `close`."""

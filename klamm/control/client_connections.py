@@ -1,0 +1,85 @@
+"""Keeps the connections of clients open while `restore` replaces the nodes of this process.
+
+Clients cope badly with losing all connections at once: librdkafka can hang in `send_offsets_to_transaction`, and all
+wait for their reconnect backoff. So the old broker stops reading and finishes the pending requests, and the new broker
+adopts the socket. A connection that cannot move is closed, but only when the new broker accepts connections again.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING, Final
+
+from klamm.control.errors import NotYet
+from klamm.runtime.network import can_outlive_listener, kept_open
+from klamm.server.network.request_counts import is_node
+
+if TYPE_CHECKING:
+    import asyncio
+    from collections.abc import Iterable
+
+    from klamm.control.order import Order
+    from klamm.server.broker import Broker
+    from klamm.server.network.connection import Connection
+
+_FINISH_MS: Final = 1000
+"""How long pending requests get to finish. By default, a Fetch waits for 500 ms."""
+
+
+class ClientConnections(contextlib.ExitStack):
+    """Call `pause`, `detach` and `attach` in this order. At exit, connections that have not moved resume or close."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._paused: set[Connection] = set()
+        self._detached: list[tuple[int, str, asyncio.Transport]] = []
+        """The node id, the listener name and the transport of each connection between two brokers."""
+        self.callback(self._release)
+
+    async def pause(self, order: Order, brokers: Iterable[Broker]) -> None:
+        """Stop reading the connections that can move, and wait a moment for their pending requests."""
+        for broker in brokers:
+            guards = broker.listeners.guards
+            for name, connection in broker.listeners.connections():
+                has_sasl = (guard := guards[name]) is not None and guard.sasl is not None  # its session cannot move
+                if not has_sasl and _is_client(connection) and can_outlive_listener(connection.transport):
+                    self._paused.add(connection)
+        clock = order.cluster.clock
+        deadline_ms = clock.monotonic_ms() + min(_FINISH_MS, 250 * order.timeout_s)
+
+        async def attempt() -> None:
+            for connection in self._paused:
+                connection.suspend()
+            if clock.monotonic_ms() < deadline_ms and any(each.is_open and each.is_busy for each in self._paused):
+                raise NotYet("requests of clients are pending")
+
+        await order.until(attempt)
+
+    def detach(self, broker: Broker) -> None:
+        """Take the client connections from a broker that is about to be killed."""
+        for listener in broker.listeners.all:
+            for connection in listener.connections:
+                if connection in self._paused and (transport := connection.detach()) is not None:
+                    self._detached.append((broker.node_id, listener.name, transport))
+        # The others close when the nodes are back: kafka-python raises from poll if its connection is refused.
+        self.enter_context(kept_open(filter(None, (each.transport for _, each in broker.listeners.connections()))))
+
+    def attach(self, brokers: Iterable[Broker]) -> None:
+        """Give each detached connection to the listener with the same name, if the restored broker has it."""
+        listeners = {(broker.node_id, each.name): each for broker in brokers for each in broker.listeners.all}
+        detached, self._detached = self._detached, []
+        for node_id, name, transport in detached:
+            if (node_id, name) in listeners and not transport.is_closing():
+                listeners[node_id, name].adopt(transport)
+            else:
+                transport.abort()
+
+    def _release(self) -> None:
+        self.attach(())
+        for connection in self._paused:
+            connection.proceed()
+
+
+def _is_client(connection: Connection) -> bool:
+    headers = connection.known_headers.values()
+    return bool(headers) and not any(is_node(header.context.client_id) for header in headers)
