@@ -1,11 +1,13 @@
 """The same tests on klamm and on Apache Kafka: what `Cluster` offers works alike on both."""
 
+import asyncio
 import json
 import threading
 from contextlib import closing, contextmanager
 from urllib.request import urlopen
 
 import pytest
+from aiokafka import AIOKafkaConsumer
 from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer
 
 from compat.harness.waiting import wait_until
@@ -258,3 +260,32 @@ def test_a_data_directory_passes_between_the_engines(tmp_path):
 def test_an_invalid_setting_fails_the_start(engine):
     with pytest.raises(ClusterError, match=r"num\.partition\b"):
         Cluster(engine=engine, config={"num.partition": 2}).start()
+
+
+def test_consumers_get_the_records_of_each_next_test(engine):
+    """A KIP-848 consumer must not find its group missing, nor aiokafka its topic, which is not declared."""
+
+    async def consume():
+        options = {"group_id": "a", "auto_offset_reset": "earliest", "heartbeat_interval_ms": 300}
+        async with AIOKafkaConsumer("created", bootstrap_servers=cluster.bootstrap_servers, **options) as consumer:
+            while not stopped.is_set():
+                for records in (await consumer.getmany(timeout_ms=50)).values():
+                    by_aiokafka.extend(record.value for record in records)
+
+    by_aiokafka, stopped, thread = [], threading.Event(), threading.Thread(target=lambda: asyncio.run(consume()))
+    settings = {"group.protocol": "consumer", "auto.offset.reset": "earliest"}
+    with Cluster(engine=engine, topics=["orders:2"]) as cluster, consuming(cluster, "new", **settings) as by_librdkafka:
+        cluster.create_topic("created", 2)
+        thread.start()
+        try:
+            sent = []
+            for value in (b"a", b"b", b"c", b"d"):
+                sent.append(value)
+                for topic in ("orders", "created"):
+                    assert send(cluster.client_config, topic, value, partition=1) == []
+                wait_until(lambda: by_aiokafka == by_librdkafka == sent, lambda: (by_aiokafka, by_librdkafka))
+                cluster.reset()
+                cluster.create_topic("created", 2)
+        finally:
+            stopped.set()
+            thread.join()
