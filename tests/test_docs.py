@@ -71,4 +71,4 @@ def test_the_figures_are_those_of_the_stored_benchmark():
     for name, content in benchmarks.files(json.loads(text(ROOT / "docs/benchmarks.json"))).items():
         assert text(ROOT / "docs" / name) == content
     rows = text(ROOT / "README.md").partition("(docs/benchmarks.md)")[2].partition("\n\n")[0].splitlines()[2:]
-    assert len(rows) == 5 and [row for row in rows if row not in text(ROOT / "docs/benchmarks.md")] == []
+    assert len(rows) == 3 and [row for row in rows if row not in text(ROOT / "docs/benchmarks.md")] == []

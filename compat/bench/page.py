@@ -83,6 +83,9 @@ that compute all the time. A figure in **bold** misses its goal. [The method](#m
 _COLD: Final = (
     "\nOn the {machine} machine Kafka's JVM was still compiling during {subjects}. These ratios favour klamm."
 )
+_COLD_PRODUCE: Final = """
+Kafka was not warm for the rates of Produce: with batches of 16 KB it reached {plain} here, but {tls} over TLS in another
+run. Its rates of small requests and of batches are too low, so these ratios overstate klamm's lead."""
 _PROFILES: Final = """\
 Profiles show where the time goes in the rows that are near their goal or miss it:
 
@@ -210,8 +213,11 @@ def _goals(data: Data) -> Iterator[str]:
         shares = data["parts"].get(part, {}).get("compiler_shares", {})
         if cold := [f"`{subject}`" for subject, share in shares.items() if share > COLD_SHARE]:
             yield _COLD.format(machine=machine, subjects=", ".join(cold))
-    yield "\nThe figures behind these ratios, on the quiet machine:\n"
     rows = _rows(data, "table")
+    plain, tls = (_rows(data, part).get("produce_16k_mb_s", {}) for part in ("table", "tls"))
+    if "kafka" in plain and "kafka" in tls and plain["kafka"]["median"] < tls["kafka"]["median"]:
+        yield _COLD_PRODUCE.format(plain=_cell(plain, "kafka"), tls=_cell(tls, "kafka"))
+    yield "\nThe figures behind these ratios, on the quiet machine:\n"
     cells = [[label, *(_cell(rows[key], side) for side in _HEADINGS)] for key, label in _FIGURES.items() if key in rows]
     yield from _table(["", *_HEADINGS.values()], cells)
     yield _PROFILES
