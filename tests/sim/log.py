@@ -1,12 +1,14 @@
 """Simulate logs on a disk that fails: python -m tests.sim.log [--rounds 1000] [--seed 1] [--busy] [--plant NAME].
 
-A round is one life of the node, which ends in a crash or a stop, and the check after it. A seed has up to five.
+A round is one life of the node, which ends in a crash or a stop, and the check after it. A seed has five, and then a
+kill inside an operation with a power cut soon after the restart.
 """
 
 from __future__ import annotations
 
 import argparse
 import logging
+import math
 import sys
 import time
 from collections import Counter
@@ -51,16 +53,34 @@ def run_rounds(rounds: int, first_seed: int, is_busy: bool = False) -> Counter[s
     return counts
 
 
+def count_failures(seeds: range, is_busy: bool = False) -> int:
+    """Run all seeds, and print those that fail."""
+    count = 0
+    for seed in seeds:
+        try:
+            run_seed(seed, is_busy)
+        except Failed as failed:
+            print(failed, flush=True)
+            count += 1
+    return count
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.sim.log", description=__doc__)
     parser.add_argument("--rounds", type=at_least_one, default=1000)
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--count", action="store_true", help="continue after a failure, and count the failing seeds")
     parser.add_argument("--busy", action="store_true", help="on a disk that neither renames nor removes open files")
     parser.add_argument("--plant", choices=sorted(PLANTS), help="break the log on purpose: it must be found out")
     options = parser.parse_args()
     logging.disable(logging.CRITICAL)
     began = time.monotonic()
     with PLANTS[options.plant]() if options.plant else nullcontext():
+        if options.count:
+            seeds = range(options.seed, options.seed + math.ceil(options.rounds / LIVES_PER_SEED))
+            failed_count = count_failures(seeds, options.busy)
+            print(f"{len(seeds)} seeds in {time.monotonic() - began:.1f} s, {failed_count} failed")
+            return 1 if failed_count else 0
         try:
             counts = run_rounds(options.rounds, options.seed, options.busy)
         except Failed as failed:

@@ -76,6 +76,7 @@ class CompactingWorld(World):
         super().__init__(seed)
         # A swap is many renames: whole after a crash only if the file system keeps their order, as for Kafka.
         self.disk = FaultyDisk(seed, sector_bytes=self.disk.sector_bytes, is_ordered=True)
+        self.is_ordered = True
         self.ledgers = {topic: CompactLedger(topic) for topic in self.configs}
 
     def _config(self) -> dict[str, Any]:
@@ -107,6 +108,9 @@ class CompactingWorld(World):
 
     def _cut(self, topic: str, log: PartitionLog, ledger: Ledger) -> None:
         """No follower cuts off what was below the high watermark, and nothing else is ever cleaned."""
+
+    def _step_to_interrupt(self) -> None:
+        self._step()
 
     def _run_io(self, topic: str, log: PartitionLog, ledger: Ledger) -> None:
         if isinstance(self.cleaning, ShuffledIo) and len(self.cleaning) and self.rng.random() < 0.5:

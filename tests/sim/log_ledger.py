@@ -8,6 +8,7 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import pairwise
 from typing import Any, NamedTuple
 
 from klamm.kproto import records
@@ -49,7 +50,8 @@ class Ledger:
         """The node has stopped while a file of a truncation was in use."""
         self._cut_log: PartitionLog | None = None
         self._unsynced_cut: list[Entry] = []
-        """What an interrupted truncation has removed without a sync: it can be back after a later power cut."""
+        """What an interrupted truncation has cut without a sync. A power cut can bring it back, in place of newer
+        records but never after them."""
         self.flushed_end = 0
         self.cut_ends: list[int] = []
         """Where each truncation has left the end: what is said to be synced after it may be what was there before."""
@@ -101,10 +103,11 @@ class Ledger:
 
     # -- after a restart --
 
-    def check_restarted(self, log: PartitionLog | None, recovery_point: int) -> None:
+    def check_restarted(self, log: PartitionLog | None, recovery_point: int, is_ordered: bool) -> None:
         """Compare a log with all that is known of it; what was not synced and is gone is forgotten.
 
-        `recovery_point` is what the checkpoint said before the start.
+        `recovery_point` is what the checkpoint said before the start. `is_ordered`: the disk keeps the order of
+        renames.
         """
         if log is None:
             if self.flushed_end > 0:
@@ -112,6 +115,12 @@ class Ledger:
             self.entries.clear()
             return
         end, start = log.log_end_offset, log.log_start_offset
+        if not is_ordered and start < end < self.flushed_end <= self.start_max:
+            # Retention was undone for older segments only. The offsets of deleted records are reused then, a limit that
+            # docs/durability.md names.
+            self.flushed_end = self.start_max = end
+            self.entries = [entry for entry in self.entries if entry.next_offset <= end]
+            self._deleted = [entry for entry in self._deleted if entry.next_offset <= end]
         if end < self.flushed_end:
             self.fail(f"the log ends at {end}, all below {self.flushed_end} was flushed")
         if end < recovery_point:
@@ -124,6 +133,9 @@ class Ledger:
                 f"offsets out of order: start {start}, stable {log.last_stable_offset}, high watermark "
                 f"{log.high_watermark}, recovery point {log.recovery_point}, end {end}"
             )
+        for segment, following in pairwise(log.segments):
+            if segment.next_offset() > following.base_offset:
+                self.fail(f"segment {following.base_offset} overlaps the previous one")
         self._survived(self._read_all(log), start, end)
 
     def _read_all(self, log: PartitionLog) -> list[bytes]:
@@ -141,7 +153,8 @@ class Ledger:
     def _survived(self, batches: list[bytes], start: int, end: int) -> None:
         cut = [*self._maybe_there(), *(entry for entry in self._unsynced_cut if entry.base_offset >= self.flushed_end)]
         known = {entry.data: entry for entry in (*self._deleted, *cut, *self.entries)}
-        self._cut_log, self._unsynced_cut = None, [entry for entry in cut if entry.base_offset >= end]
+        gone_before, self._cut_log = set(self._unsynced_cut) - set(self.entries), None
+        self._unsynced_cut = [entry for entry in cut if entry.base_offset >= end]
         kept = []
         for data in batches:
             entry = known.get(data)
@@ -150,6 +163,9 @@ class Ledger:
                 epoch = stranger.partition_leader_epoch
                 raise Violation(f"{self.name}: the batch at {stranger.base_offset} (epoch {epoch}) was not given there")
             kept.append(entry)
+        for earlier, entry in pairwise(kept):
+            if entry in gone_before and earlier not in gone_before and earlier.base_offset >= self.restarted_end:
+                self.fail(f"the truncated batch at {entry.base_offset} is back, after newer records")
         if kept and kept[-1].next_offset > end:
             self.fail(f"the last batch ends at {kept[-1].next_offset}, the log at {end}")
         there = {entry.base_offset for entry in kept}

@@ -9,9 +9,11 @@ from __future__ import annotations
 import errno
 import random
 from collections import Counter, deque
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
+from contextlib import suppress
 from itertools import pairwise
 from typing import Any
+from unittest import mock
 
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
@@ -36,6 +38,7 @@ TOPIC_ID = bytes(range(16))
 LARGE_WRITE_BYTES = 700
 """The writer thread writes batches from this size on. Small, so that both kinds of writes are mixed."""
 
+Action = Callable[[str, PartitionLog, Ledger], None]
 
 _FAULTS = ("write", "fsync", "fsync", "space", "rename", "create", "fsync_directory", "truncate", "list", "everything")
 
@@ -84,7 +87,8 @@ class World:
         self.seed = seed
         self.rng = rng = random.Random(seed)
         self.clock = FakeClock()
-        self.disk = FaultyDisk(seed, sector_bytes=rng.choice((512, 4096)), is_ordered=rng.random() < 0.4)
+        sector_bytes, self.is_ordered = rng.choice((512, 4096)), rng.random() < 0.4
+        self.disk = FaultyDisk(seed, sector_bytes=sector_bytes, is_ordered=self.is_ordered)
         self.paths = ["/data/a", "/data/b"][: rng.choice((1, 1, 2))]
         self.configs = {f"t{n}": LogConfig(self._config()) for n in range(rng.choice((1, 2, 3)))}
         self.ledgers = {topic: Ledger(topic) for topic in self.configs}
@@ -117,6 +121,7 @@ class World:
             for _ in range(lives):
                 self.counts["rounds"] += 1
                 self._life()
+            self._cut_power_after_a_restart()
         finally:
             partition_log.LARGE_WRITE_BYTES = usual  # type: ignore[misc]
 
@@ -140,6 +145,50 @@ class World:
             self._end()
         except PowerCut:
             self._power_cut("cuts within an operation")
+
+    def _cut_power_after_a_restart(self) -> None:
+        """Kill the process inside an operation, append after the restart, and cut the power before much is synced."""
+        rng = self.rng
+        self._faults = []
+        self._start()
+        for _ in range(30):
+            self._step()
+        for action in (self._begin_segment, self._append, self._flush):  # for the truncation to remove
+            self._do_for_all(action)
+        self.writer.drain()
+        self.flusher.drain()
+        sync_directory = self.disk.fsync_directory
+
+        def stop_before_the_sync(path: str) -> None:
+            if path not in self.paths and rng.random() < 0.7:
+                self.disk.cut_power_after(0)
+            sync_directory(path)
+
+        self.disk.cut_power_after(rng.randrange(100))
+        with suppress(PowerCut), mock.patch.object(self.disk, "fsync_directory", stop_before_the_sync):
+            for _ in range(20):
+                self._step_to_interrupt()
+        self.disk.heal()
+        self.disk.process_kill()
+        for config in self.configs.values():
+            config.flush_messages = 1 << 60
+        self._start()
+        for _ in range(rng.choice((1, 2, 4))):
+            self._do_for_all(self._append)
+        self._power_cut("cuts after a restart")
+        self._start()
+
+    def _do_for_all(self, action: Action) -> None:
+        for topic in self.configs:
+            self._do(topic, action)
+
+    def _begin_segment(self, topic: str, log: PartitionLog, ledger: Ledger) -> None:
+        if log.active_segment.size:
+            self._roll(log)
+
+    def _step_to_interrupt(self) -> None:
+        self._do_for_all(self._cut)
+        self.flusher.drain()
 
     def _end(self) -> None:
         luck = self.rng.random()
@@ -182,6 +231,7 @@ class World:
                 self.ledgers[topic].flushed(log.log_end_offset)
 
     def _start(self) -> None:
+        self.counts["starts"] += 1
         self.clock = FakeClock(self.clock.now_ms)  # the timers of the last life have ended with its process
         self.writer = ShuffledIo(self.rng) if self.is_deferred else InlineIo()
         self.flusher = ShuffledIo(self.rng) if self.is_deferred else InlineIo()
@@ -203,7 +253,7 @@ class World:
         self._load()
         for topic, ledger in self.ledgers.items():
             log = self.dirs.get(topic, 0)
-            ledger.check_restarted(log, points.get(topic, 0))
+            ledger.check_restarted(log, points.get(topic, 0), self.is_ordered)
             if log is None:
                 log = self.dirs.create(topic, 0, TOPIC_ID, self.configs[topic])
             log.advance_high_watermark()
@@ -238,16 +288,18 @@ class World:
     # -- steps --
 
     def _step(self) -> None:
+        self._do(self.rng.choice(list(self.configs)))
+
+    def _do(self, topic: str, action: Action | None = None) -> None:
+        """Apply an action, by default a random one, to the log of a topic."""
         rng = self.rng
-        topic = rng.choice(list(self.configs))
         log = self.dirs.get(topic, 0)
         if log is None or log.log_dir.failure is not None:
             self.clock.advance(1)
             return
         ledger = self.ledgers[topic]
-        action = rng.choices(
-            (self._append, self._run_io, self._flush, self._look, self._checkpoint, self._upkeep, self._cut), _WEIGHTS
-        )[0]
+        actions = self._append, self._run_io, self._flush, self._look, self._checkpoint, self._upkeep, self._cut
+        action = action or rng.choices(actions, _WEIGHTS)[0]
         try:
             action(topic, log, ledger)
         except KafkaError as error:
@@ -304,10 +356,10 @@ class World:
 
     def _wait_for_sync(self, log: PartitionLog, ledger: Ledger, written: Reply[None] | None, end: int) -> None:
         """What is acknowledged with `flush.messages=1` is synced."""
-        life, cuts = self.counts["rounds"], len(ledger.cut_ends)
+        life, cuts = self.counts["starts"], len(ledger.cut_ends)
 
         def done(error: Exception | None) -> None:
-            if error is None and self.counts["rounds"] == life:
+            if error is None and self.counts["starts"] == life:
                 if log.config.flush_messages == 1:
                     ledger.flushed(end, cuts)
                 log.advance_high_watermark()
@@ -378,10 +430,10 @@ class World:
 
     def _flush(self, topic: str, log: PartitionLog, ledger: Ledger) -> None:
         end = log.next_offset
-        life, cuts = self.counts["rounds"], len(ledger.cut_ends)
+        life, cuts = self.counts["starts"], len(ledger.cut_ends)
 
         def done(error: Exception | None) -> None:
-            if error is None and self.counts["rounds"] == life:
+            if error is None and self.counts["starts"] == life:
                 ledger.flushed(min(end, ledger.end_offset), cuts)
                 self.counts["flushes"] += 1
 

@@ -1,9 +1,10 @@
 """Whole nodes on virtual time: `python -m tests.sim.nodes --seeds 1000 --from 0` runs so many and prints the time.
 
 Each seed is a cluster with its own settings, links and disks, clients that produce, read, commit and administer, and
-faults (`sim_faults.py`). Odd seeds also change the voters, and start with missing directories (`sim_restarts.py`). What
-clients were promised is checked as they go and at the end, when the faults have stopped: everything must work again
-within WRITABLE_MS, and every replica have the same. A failing seed is printed, and joins `seeds.toml`.
+faults (`sim_faults.py`). Odd seeds also change the voters, and start with missing directories (`sim_restarts.py`).
+Seeds from 100,000 on also have stalls and a power cut after a restart (`sim_disruptions.py`). What clients were
+promised is checked as they go and at the end, when the faults have stopped: everything must work again within
+WRITABLE_MS, and every replica have the same. A failing seed is printed, and joins `seeds.toml`.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from contextlib import nullcontext
 from typing import Any
 
 from compat.harness.counts import at_least_one
-from tests.sim import sim_admin, sim_consumer, sim_faults
+from tests.sim import sim_admin, sim_consumer, sim_disruptions, sim_faults
 from tests.sim.nodes_plants import PLANTS, planted
 from tests.sim.sim_admin import Admin
 from tests.sim.sim_client import Client, NotNow
@@ -38,6 +39,7 @@ from tests.sim.sim_cluster import (
 )
 from tests.sim.sim_consumer import Member
 from tests.sim.sim_disk import small_sizes
+from tests.sim.sim_disruptions import Disruptions
 from tests.sim.sim_faults import Faults
 from tests.sim.sim_history import History, Key, Violation
 from tests.sim.sim_loop import Stuck
@@ -121,6 +123,10 @@ class World:
         cluster.note("seed", self.seed, "nodes", dict(self.layout), "synced", self.is_synced)
         for machine in cluster.machines.values():
             machine.start()
+        disruptions = Disruptions(self) if self.seed >= sim_disruptions.FIRST_SEED else None
+        if disruptions is not None:
+            stalling = self._guarded(disruptions.stall_at_startup())
+            await self._within(STARTED_MS, "a node does not serve after a stall at startup", stalling)
         await self._within(STARTED_MS, "the topic is not there", self._guarded(self._create()))
         producing = self._begin()
         kinds = tuple(kind for kind in sim_faults.KINDS if self._may_happen(kind))
@@ -133,6 +139,9 @@ class World:
         await self._watch_until(until_ms)
         running.cancel()
         await self._heal()
+        if disruptions is not None:
+            disrupting = self._guarded(disruptions.run(self._may_happen(sim_faults.POWER)))
+            await self._within(3 * SETTLED_MS, "I10: the cluster has not recovered from a disruption", disrupting)
         self.history.is_lossy = False if self.history.era == 0 else self.history.is_lossy
         for producer in self.producers:
             producer.is_ending = True

@@ -211,10 +211,10 @@ class Machine:
             self.cluster.note("freeze", self.name)
             self.owner.freeze()
 
-    def thaw(self) -> None:
+    def thaw(self, timers_first: bool | None = None) -> None:
         if self.owner is not None and self.owner.is_frozen:
             self.cluster.note("thaw", self.name)
-            self.owner.thaw()
+            self.owner.thaw(timers_first)
 
     async def leave(self) -> None:
         """The first part of `stop`, for nodes that stop together."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import ExitStack, contextmanager
+from posixpath import dirname
 from unittest import mock
 
 from klamm.log.disk.faulty_disk import FaultyDisk
@@ -33,6 +34,20 @@ class SimDisk(FaultyDisk):
         self.votes: dict[int, int] = {}
         """Epoch of the quorum to whom this node has voted for in it, over all of its lives."""
         self.on_second_vote: Callable[[str], None] = lambda _: None
+        self.on_sync_after_removal: Callable[[], None] | None = None
+        """Kills the process when it has removed a segment, before it syncs that. The disk then fails until `heal`."""
+        self._removed_from: str | None = None
+
+    def rename(self, source: str, target: str, *, wait: bool = True) -> None:
+        super().rename(source, target, wait=wait)
+        if self.on_sync_after_removal is not None and target.endswith(".log.deleted"):
+            self._removed_from = dirname(target)
+
+    def fsync_directory(self, path: str) -> None:
+        if self.on_sync_after_removal is not None and path == self._removed_from:
+            self.on_sync_after_removal()
+            self.cut_power_after(0)  # so that the rest of the current call has no effect
+        super().fsync_directory(path)
 
     def write_atomic(self, path: str, data: bytes) -> None:
         super().write_atomic(path, data)

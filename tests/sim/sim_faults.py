@@ -102,11 +102,12 @@ class Faults:
         elif kind == FAILING:
             await self._fail_disk(fault, machine)
         else:
-            await self._end(kind, machine)
+            await self.end(kind, machine)
             await asyncio.sleep(lasts_s)
             machine.start()
 
-    async def _end(self, kind: str, machine: Machine) -> None:
+    async def end(self, kind: str, machine: Machine) -> None:
+        """End a node by KILL, STOP or POWER."""
         if kind == KILL:
             machine.kill()
         elif kind == STOP:

@@ -17,6 +17,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from klamm.kproto.errors import KafkaError
+from klamm.log.disk.disk_faults import PowerCut
 from klamm.runtime.clock import Timer
 
 
@@ -57,9 +58,15 @@ class Owner:
     def freeze(self) -> None:
         self.is_frozen = True
 
-    def thaw(self) -> None:
+    def thaw(self, timers_first: bool | None = None) -> None:
+        """Run what fell due meanwhile, by default in that order.
+
+        A real event loop runs all overdue timers before or after all reads, depending on where it was stopped.
+        """
         self.is_frozen = False
-        waiting, self.waiting = self.waiting, deque()
+        waiting, self.waiting = list(self.waiting), deque()
+        if timers_first is not None:
+            waiting.sort(key=lambda handle: isinstance(handle, _TimerHandle) != timers_first)
         self._loop._ready.extend(waiting)
 
 
@@ -104,6 +111,8 @@ class SimLoop(asyncio.BaseEventLoop):
         error = context.get("exception")
         if isinstance(error, KafkaError) and "never retrieved" in str(context.get("message")):
             return  # the answer to a command for which nobody waits: a partition's new leader, when it resigns
+        if isinstance(error, PowerCut):
+            return  # the process was killed inside a disk operation
         self.errors.append(f"{context.get('message')}: {error!r}")
 
     def _new_task(self, loop: Any, coroutine: Any, **options: Any) -> asyncio.Task[Any]:
@@ -221,18 +230,20 @@ class SimClock:
         self.skew_ms = skew_ms
         self._speed = speed
         self._late_ms = late_ms
+        self.stalled_until_ms = 0.0
+        """The loop's time at the end of a stall inside the current call. The rest of that call already sees it."""
 
     def time_ms(self) -> int:
-        return int(START_MS + self._loop.now_ms * self._speed + self.skew_ms)
+        return int(START_MS + self.monotonic_ms() + self.skew_ms)
 
     def monotonic_ms(self) -> float:
-        return self._loop.now_ms * self._speed
+        return max(self._loop.now_ms, self.stalled_until_ms) * self._speed
 
     def call_soon(self, callback: Callable[[], None]) -> Timer:
         return self._loop.call_soon(callback)
 
     def call_later(self, delay_ms: float, callback: Callable[[], None]) -> Timer:
-        late_ms = self._loop.random.random() * self._late_ms
+        late_ms = self._loop.random.random() * self._late_ms + max(self.stalled_until_ms - self._loop.now_ms, 0)
         return self._loop.call_later((max(delay_ms, 0) / self._speed + late_ms) / 1000, callback)
 
 

@@ -63,9 +63,9 @@ def test_everything_happens() -> None:
     for seed in range(SEED, SEED + 60):
         counts += run_seed(seed)
     assert counts["rounds"] == 60 * LIVES_PER_SEED
-    wanted = ("cuts", "cuts within an operation", "cuts after a clean stop", "clean stops", "kills", "truncations",
-              "follower appends", "retention by size", "duplicates", "directories failed", "passes", "fault: space",
-              "fault: fsync", "fault: write")  # fmt: skip
+    wanted = ("cuts", "cuts within an operation", "cuts after a clean stop", "cuts after a restart", "clean stops",
+              "kills", "truncations", "follower appends", "retention by size", "duplicates", "directories failed",
+              "passes", "fault: space", "fault: fsync", "fault: write")  # fmt: skip
     assert [what for what in wanted if not counts[what]] == []
 
 

@@ -11,6 +11,7 @@ import random
 import subprocess
 import sys
 import tomllib
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -107,6 +108,21 @@ def test_kept_seeds(seed: int, layout: str) -> None:
 @pytest.mark.slow
 def test_kept_seeds_with_restarts(seed: int) -> None:
     nodes.run(seed)
+
+
+class ShortWorld(nodes.World):
+    chaos_ms = 300
+
+
+@pytest.mark.slow
+def test_kept_seeds_with_disruptions() -> None:
+    counts: Counter[str] = Counter()
+    for seed in KEPT["disruptions"]:
+        world = ShortWorld(seed, nodes.LAYOUTS["3"])
+        world.run()
+        counts += world.history.counts
+    wanted = ("stalls at startup", "stalls inside a write", "kills inside a truncation", "power cuts after a restart")
+    assert [what for what in wanted if not counts[what]] == []
 
 
 @pytest.mark.parametrize(
