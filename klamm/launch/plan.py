@@ -200,7 +200,7 @@ def _plan_single(spec: ClusterSpec, node: NodePlan, held: Ports | None) -> Clust
             port = held.take(host, port)
             node = node._replace(port=port)
         node = node._replace(services={name: each or held.take(host) for name, each in spec.services.items()})
-    preset = _preset(spec, host, port)
+    preset = _preset(spec, node, host, port)
     # With settings for the connections between nodes, the user has planned these.
     is_planned = "listeners" in node.overrides or any(name in texts for name in _BETWEEN_NODES)
     if preset is not None and (held is not None or not is_planned):
@@ -234,7 +234,7 @@ def _plan_several(spec: ClusterSpec, common: NodePlan, ports: Ports, placed: Seq
     else:
         nodes, clients = _place_nodes(spec, brokers, controllers, directory, ports)
     services, peers = plan_services(spec.services, clients, [node.controller_port for node in nodes], ports)
-    preset = _preset(spec, spec.host or DEFAULT_HOST, 0)
+    preset = _preset(spec, common, spec.host or DEFAULT_HOST, 0)
     common = _with_secret(common, spec)
     common = common._replace(
         environ={**common.environ, "CLUSTER_ID": cluster_id or uuid_text(SystemEntropy().uuid())},
@@ -348,15 +348,20 @@ def _plan_member(
 # -- both --
 
 
-def _preset(spec: ClusterSpec, host: str, port: int) -> Preset | None:
-    """Creates the certificates if they are missing."""
+def _preset(spec: ClusterSpec, node: NodePlan, host: str, port: int) -> Preset | None:
+    """Create missing certificates, and warn of the security settings of the user that the preset replaces."""
     if spec.secure is None:
         return None
     from pathlib import Path
 
     from klamm.presets.preset import parse_kinds, preset
 
-    return preset(parse_kinds(spec.secure), Path(spec.secure_dir).absolute(), host, port)
+    chosen = preset(parse_kinds(spec.secure), Path(spec.secure_dir).absolute(), host, port)
+    given = _texts(node.properties or (), node.environ, {})
+    replaced = {name for name, text in chosen.settings.items() if given.get(name, text).strip() != text}
+    if names := sorted(replaced - {"listeners", *node.overrides}):
+        log.warning("--secure replaces %s from the settings file or the variables; --override wins", ", ".join(names))
+    return chosen
 
 
 def _with_secret(plan: NodePlan, spec: ClusterSpec) -> NodePlan:

@@ -253,3 +253,10 @@ async def test_a_control_port_that_anyone_can_use_causes_a_warning(tmp_path, cap
     await port.open(Address("0.0.0.0", 0))
     await port.close()
     assert ("anyone who reaches port" in caplog.text) is is_warned
+
+
+@pytest.mark.parametrize(("settings", "is_warned"), [({}, True), ({"super.users": "User:carol"}, False)])
+def test_a_setting_that_the_preset_replaces_causes_a_warning(tmp_path, caplog, settings, is_warned):
+    spec = ClusterSpec(memory=True, secure="plain,acl", secure_dir=str(tmp_path), settings=settings)
+    plan_cluster(spec, {"KAFKA_SUPER_USERS": "User:carol", "KAFKA_SASL_ENABLED_MECHANISMS": "PLAIN"})
+    assert ("--secure replaces super.users from" in caplog.text) is is_warned
