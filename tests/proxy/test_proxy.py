@@ -338,6 +338,7 @@ def test_an_unexpected_error_closes_the_connection_and_is_logged(proxied, monkey
     async def connect(*arguments):
         raise ZeroDivisionError
 
+    caplog.set_level("ERROR", "klamm")
     running = proxied()
     monkeypatch.setattr(TcpNetwork, "connect", connect)
     host, _, port = running.address.rpartition(":")

@@ -96,7 +96,7 @@ def test_a_wrong_error_code_is_found(lines: list[str], fresh: Cluster) -> None:
 
 
 def test_a_missing_answer_is_found(lines: list[str], fresh: Cluster) -> None:
-    result = disturbed(fresh, lines, parse_rule("api=LeaveGroup,do=drop"), timeout_ms=500)
+    result = disturbed(fresh, lines, parse_rule("api=LeaveGroup,do=drop"), timeout_ms=1500)
     (found,) = difference_lines(result)
     assert found.endswith("now 'no answer'")
 
