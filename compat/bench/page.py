@@ -84,8 +84,8 @@ _COLD: Final = (
     "\nOn the {machine} machine Kafka's JVM was still compiling during {subjects}. These ratios favour klamm."
 )
 _COLD_PRODUCE: Final = """
-Kafka was not warm for the rates of Produce: with batches of 16 KB it reached {plain} here, but {tls} over TLS in another
-run. Its rates of small requests and of batches are too low, so these ratios overstate klamm's lead."""
+Kafka was not warm for the rates of Produce: with batches of 16 KB it reached {plain} here, but {tls} over TLS in
+another run. Its rates of small requests and of batches are too low, so these ratios overstate klamm's lead."""
 _PROFILES: Final = """\
 Profiles show where the time goes in the rows that are near their goal or miss it:
 
