@@ -45,7 +45,8 @@ class BusyProducer:
             options = ["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
             command = ["java", *options, "-cp", kafka_jars.classpath(kafka_jars.KAFKA, classes), "BusyProducer"]
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL}
-        self.process = subprocess.Popen([*command, servers, self.topic, kind], text=True, **pipes)
+        # Eight busy processes would starve the brokers, which then miss their heartbeats.
+        self.process = subprocess.Popen(["nice", *command, servers, self.topic, kind], text=True, **pipes)
         self._reader = threading.Thread(target=self._read)
         self._reader.start()
 
