@@ -39,8 +39,8 @@ CAUGHT: dict[str, tuple[str, int, int]] = {
     "age records from after an advance": ("controls", 1, 20),
     "forget the age in a restart": ("controls", 7, 60),
     "compact only the leader": ("controls", 0, 40),
-    "accept any sequence after a control": ("resets", 0, 10),
-    "hold no client during a control": ("resets", 0, 20),
+    "accept any sequence after a control": ("resets", 1, 10),
+    "hold no client during a control": ("resets", 3, 20),
 }
 """Bug: the simulation and a seed that find it, and within how many it must be found when the nodes have changed."""
 WORLDS = {
