@@ -16,6 +16,7 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.image.image import TOPIC_RESOURCE
+from klamm.registry.service import _may_delete
 from tests.served_node import ServedNode, served_node
 
 TOPIC = "_schemas"
@@ -101,3 +102,8 @@ async def test_records_in_another_partition_stop_changes() -> None:
         refused = await register(served, "long")
         assert refused.status == 500 and b"_schemas-1 has records" in refused.body
         assert (await served.http("GET", "/subjects", service="registry")).body == b'["int"]'
+
+
+@pytest.mark.parametrize("unlimited", ["-1", " -1", "-01"])
+def test_unlimited_retention_is_recognized_in_any_spelling(unlimited: str) -> None:
+    assert not _may_delete({"cleanup.policy": "delete", "retention.ms": unlimited, "retention.bytes": unlimited})
