@@ -131,6 +131,7 @@ def test_data_in_the_directories_of_a_split_path_is_used(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """An earlier version took `Example, Inc/shop/klamm-data` for two directories."""
+    caplog.set_level("WARNING", "klamm")
     shop, blog = (tmp_path / "Example, Inc" / name for name in ("shop", "blog"))
     shop.mkdir(parents=True)
     blog.mkdir()

@@ -43,7 +43,7 @@ def use_up(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[], list[int]]]
         while taken:
             os.close(taken.pop())
 
-    resource.setrlimit(resource.RLIMIT_NOFILE, (LIMIT, hard))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(map(int, os.listdir("/dev/fd"))) + LIMIT, hard))
     DESCRIPTORS.reserve(RESERVE)
     yield use_up
     free()

@@ -216,7 +216,7 @@ def test_changes_without_effect_are_logged(addresses: dict[int, str], caplog: py
     request = IncrementalAlterConfigsRequest(
         resources=[resource(resource_type=2, resource_name="t0", configs=[change])], validate_only=False
     )
-    with caplog.at_level(logging.WARNING), WireClient(addresses[apis.BROKER]) as client:
+    with caplog.at_level(logging.WARNING, "klamm"), WireClient(addresses[apis.BROKER]) as client:
         (result,) = client.ask(request, 1, IncrementalAlterConfigsResponse).responses
     assert result.error_code == 0
     assert any(line.startswith("settings of topic t0: local.retention.ms has no effect") for line in caplog.messages)

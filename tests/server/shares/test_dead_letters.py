@@ -83,6 +83,7 @@ def test_a_topic_that_is_created_when_needed() -> None:
 @pytest.mark.settings("errors.deadletterqueue.group.enable", of="topic")
 @pytest.mark.parametrize("is_enabled", [False, True])
 def test_topics_must_allow_it(is_enabled: bool, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("WARNING", "klamm")
     with Cluster() as cluster:
         cluster.create_topic("t")
         config = {"errors.deadletterqueue.group.enable": "true"} if is_enabled else {}
@@ -201,6 +202,7 @@ def test_a_limit_that_is_changed_while_the_group_runs() -> None:
 
 def test_a_refused_record_does_not_take_others_with_it(caplog: pytest.LogCaptureFixture) -> None:
     """A compacted topic needs keys."""
+    caplog.set_level("WARNING", "klamm")
     with Cluster() as cluster:
         cluster.create_topic("t")
         cluster.create_topic("dlq.t", config={**ENABLED, "cleanup.policy": "compact"})
