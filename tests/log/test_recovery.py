@@ -461,3 +461,17 @@ def test_a_segment_that_overlaps_only_by_its_name_costs_no_records(lab: Any, str
         lab.disk.rename(log.active_segment.path, path)
     recovered = lab.open()
     assert (recovered.log_end_offset, recovered.size_bytes, len(recovered.segments)) == (6, log.size_bytes, 2)
+
+
+@pytest.mark.parametrize(("cleaned_offset", "gap_offset"), [(0, 1), (2, None)])
+def test_a_gap_between_unsynced_segments_is_reported_once(lab: Any, cleaned_offset: int, gap_offset: Any) -> None:
+    log = lab.open()
+    lab.append(log)
+    path, size = log.active_segment.path, log.active_segment.size
+    lab.append(log)
+    log.roll()
+    lab.append(log)
+    assert lab.open().take_gap() is None
+    lab.disk.open(path).truncate(size)
+    recovered = lab.open(cleaned_offset=cleaned_offset)
+    assert (recovered.log_end_offset, recovered.take_gap(), recovered.take_gap()) == (3, gap_offset, None)

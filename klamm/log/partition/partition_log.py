@@ -90,6 +90,7 @@ class PartitionLog:
         "directory",
         "epochs",
         "flushing",
+        "gap_offset",
         "high_watermark",
         "jobs",
         "last_stable_offset",
@@ -139,6 +140,8 @@ class PartitionLog:
         self.log_start_offset = log_start_offset
         self.log_end_offset = self.next_offset = log_end_offset
         self.high_watermark = self.last_stable_offset = log_start_offset
+        self.gap_offset: int | None = None
+        """Where recovery has found records missing between two unsynced segments. See `take_gap`."""
         self.active_segment = segments.last
         self.active_segment.configure(config)
         self.pending_writes: list[tuple[int, LogSegment, int, Reply[None]]] = []
@@ -804,6 +807,14 @@ class PartitionLog:
         return self.log_start_offset
 
     # -- truncating: at once in memory, then the files on the flusher (`truncation.py`) --
+
+    def take_gap(self) -> int | None:
+        """Return the offset from which a power cut may have lost records although later ones exist, and forget it.
+
+        A follower fetches again from there. A leader has no other source, so it keeps the gap.
+        """
+        offset, self.gap_offset = self.gap_offset, None
+        return offset
 
     def truncate_to(self, offset: int, *, wait: bool = True) -> bool:
         """Remove all records from `offset` on, as a follower does whose log differs from its leader's.

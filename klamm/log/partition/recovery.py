@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import errno
 import logging
-from itertools import islice
+from itertools import islice, pairwise
 from typing import TYPE_CHECKING, Final
 
 from klamm.log.disk import checkpoint
@@ -103,6 +103,7 @@ def open_log(
         # After a crash it is not known whether the name of the directory itself is synced.
         has_new_files=is_new or not is_clean,
     )
+    log.gap_offset = found.gap_offset
     log.update_high_watermark(high_watermark)
     log.producers.prune()
     if topic_id is not None:
@@ -121,6 +122,7 @@ class _Found(NamedTuple):
     start_offset: int
     end_offset: int
     snapshot_offset: int
+    gap_offset: int | None
 
 
 def _load(
@@ -143,13 +145,14 @@ def _load(
     is_read = was_unclean = unread < len(segments)
     epochs = _read_epochs(disk, directory, segments[:unread])
     _check_indexes(segments[:unread], names, snapshots, log_start_offset)
-    end_offset = -1
+    end_offset, gap_offset = -1, None
     if is_read:
         if config.preallocated_bytes and unread:
             _trim(segments[unread - 1], segments[unread].base_offset)
         epochs.doubt_from(segments[unread].base_offset)
         end_offset = _recover(disk, segments, unread, epochs, producers, snapshots, log_start_offset, now_ms)
         end_offset = _drop_lost_end(disk, segments, unread, end_offset, cleaned_offset)
+        gap_offset = _first_gap(segments[unread:], max(cleaned_offset, log_start_offset))
         producers.map_end_offset = min(producers.map_end_offset, end_offset)
     elif segments:
         end_offset = _end(segments[-1])
@@ -160,7 +163,7 @@ def _load(
             disk.write_atomic(f"{directory}/{epoch_checkpoint.FILE}", epochs.encode())
         _remove(disk, segments)
         segments = [LogSegment.create(disk, directory, log_start_offset, now_ms, config.preallocated_bytes)]
-        end_offset, is_read = log_start_offset, False
+        end_offset, is_read, gap_offset = log_start_offset, False, None
     start_offset = max(log_start_offset, segments[0].base_offset)
     epochs.truncate_from_end(end_offset)
     epochs.truncate_from_start(log_start_offset)
@@ -177,7 +180,7 @@ def _load(
     snapshot_offset = snapshots.newest(start_offset)
     for segment in segments[:-1]:
         segment.is_sealed = True
-    return _Found(segments, epochs, producers, start_offset, end_offset, snapshot_offset)
+    return _Found(segments, epochs, producers, start_offset, end_offset, snapshot_offset, gap_offset)
 
 
 # -- files --
@@ -381,6 +384,14 @@ def _drop_lost_end(disk: Disk, segments: list[LogSegment], first: int, end_offse
         _logger.warning("truncated %s to offset %d: the later segments are empty", segments[-1].path, end_offset)
         _remove(disk, dropped)
     return end_offset
+
+
+def _first_gap(segments: list[LogSegment], from_offset: int) -> int | None:
+    """Return the first offset from `from_offset` on that is missing between two segments, or None."""
+    for segment, following in pairwise(segments):
+        if (offset := max(segment.next_offset(), from_offset)) < following.base_offset:
+            return offset
+    return None
 
 
 def _split(disk: Disk, segments: list[LogSegment], index: int, part: ValidPart, now_ms: int) -> LogSegment | None:

@@ -61,9 +61,14 @@ class FetchedPartition:
         return pending
 
     def start(self) -> None:
-        """Truncate a log without epochs to its high watermark: the rest is not trusted."""
-        if self.state.state is State.TRUNCATING:
-            self.partition.log.truncate_to(self.state.fetch_offset, wait=False)
+        """Truncate what is not trusted: the records after a gap, and without epochs those above the high watermark."""
+        plog = self.partition.log
+        if (gap_offset := plog.take_gap()) is not None:
+            log.warning("%s-%d has a gap: fetching again from offset %d", plog.topic, plog.partition, gap_offset)
+            plog.truncate_to(min(gap_offset, self.state.fetch_offset), wait=False)
+            self._resume()
+        elif self.state.state is State.TRUNCATING:
+            plog.truncate_to(self.state.fetch_offset, wait=False)
             self._resume()
 
     def append(self, data: Data) -> Reply[None] | None:

@@ -104,6 +104,7 @@ class Partition(Replica):
     ) -> None:
         """`replication` must have the current metadata, and requires `context`."""
         super().__init__(topic, topic_id, index, log, leader_id, leader_epoch, wake_later)
+        log.take_gap()  # its followers copy the gap, so it is no reason to truncate later
         self.first_offset = log.next_offset
         """The end of the log when this broker became the leader."""
         self.append_count = self.failed_append_count = self.bytes_in = 0
