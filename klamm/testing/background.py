@@ -175,7 +175,7 @@ class Background:
         try:
             # The loop is created on this thread: on the main thread of Windows it would take over the test's signals.
             with (
-                separate_log(),
+                separate_log(self._is_settled),
                 sharing_process(uses_files=not self._spec.memory),
                 contextlib.ExitStack() as resources,
                 asyncio.Runner(loop_factory=new_event_loop) as runner,

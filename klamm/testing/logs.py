@@ -1,7 +1,8 @@
 """Keeps the log of a cluster in the test's process away from the root logger, as if it ran in another process.
 
 A test's `caplog` or `assertNoLogs` then sees only its application. Setting a level on the logger `klamm`, or on one
-below it, asks for the records again.
+below it, asks for the records again. The warnings of a cluster's startup always pass: they are about the
+test's own arguments.
 """
 
 from __future__ import annotations
@@ -26,8 +27,10 @@ class _Gate(logging.Handler):
         while logger is not None and logger is not _PARENT and logger is not logging.root and not logger.level:
             logger = logger.parent
         has_level = logger is not _PARENT and logger is not logging.root
+        thread = threading.current_thread()
+        is_startup_warning = record.levelno >= logging.WARNING and thread in _started and not _started[thread].is_set()
         # No cluster runs on the main thread. Without any handler, Python prints warnings to the standard error.
-        if has_level or threading.current_thread() is threading.main_thread() or not logging.root.handlers:
+        if has_level or is_startup_warning or thread is threading.main_thread() or not logging.root.handlers:
             logging.root.callHandlers(record)
         elif not testing.watchers and logging.lastResort and record.levelno >= logging.lastResort.level:
             logging.lastResort.handle(record)  # as another process would; pytest's report has the warnings
@@ -39,7 +42,8 @@ _PARENT: Final = logging.Logger("klamm-gate")
 _PARENT.parent, _PARENT.propagate = logging.root, False
 _PARENT.addHandler(_Gate())
 _lock: Final = threading.Lock()
-_clusters = 0
+_started: Final[dict[threading.Thread, threading.Event]] = {}
+"""The thread of each running cluster, with an event that is set when its startup is over."""
 
 
 def _divert_asyncio(record: logging.LogRecord) -> bool:
@@ -52,18 +56,17 @@ def _divert_asyncio(record: logging.LogRecord) -> bool:
 
 
 @contextmanager
-def separate_log() -> Iterator[None]:
-    """Separate klamm's log until the last cluster of this process has stopped."""
-    global _clusters
+def separate_log(started: threading.Event) -> Iterator[None]:
+    """Separate klamm's log until the last cluster of this process has stopped. Call it on the cluster's thread."""
     with _lock:
-        _clusters += 1
+        _started[threading.current_thread()] = started
         _KLAMM.parent = _PARENT
         logging.getLogger("asyncio").addFilter(_divert_asyncio)
     try:
         yield
     finally:
         with _lock:
-            _clusters -= 1
-            if not _clusters:
+            del _started[threading.current_thread()]
+            if not _started:
                 _KLAMM.parent = logging.root
                 logging.getLogger("asyncio").removeFilter(_divert_asyncio)

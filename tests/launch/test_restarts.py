@@ -112,7 +112,6 @@ def test_nodes_that_lose_their_disks_in_turn_become_voters_again(tmp_path):
 
 
 def test_feature_levels_of_a_later_start_cause_a_warning(tmp_path, caplog):
-    caplog.set_level("WARNING", "klamm")
     for release in ("4.1", "4.1", "4.2"):
         assert "only apply to a new cluster" not in caplog.text
         Cluster(data_dir=tmp_path, release_version=release).start().stop()
