@@ -1,7 +1,4 @@
-"""Extracts the examples of a page, and runs them in namespaces of their own for network and processes.
-
-The check of earlier releases copies this module into their trees, so it imports only the standard library.
-"""
+"""Extracts the examples of a page, and runs them in namespaces of their own for network and processes."""
 
 from __future__ import annotations
 

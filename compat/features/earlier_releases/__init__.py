@@ -1,0 +1,5 @@
+"""Checks that what worked in a release still works: runs its user-facing tests and examples on the current code.
+
+Begin with `__main__.py`. `trees.py` takes a release from git, `examples.py` turns its pages into tests, and
+`fingerprints.py` finds the tests that a later tree has unchanged. `exceptions.toml` lists the tests that may fail.
+"""

@@ -1,0 +1,132 @@
+"""Run the user-facing tests and the documented examples of each release on the current code.
+
+    python -m compat.earlier_releases          # for CI
+    python -m compat.earlier_releases --all    # also the slow tests, and those that a later tree has unchanged
+
+The tests run in a network namespace that has only loopback. The exit status is 1 if a test fails without an exception,
+if an exception is stale or if nothing ran, and 2 if the check cannot run.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import tomllib
+from collections.abc import Sequence
+from pathlib import Path
+
+from compat.features.earlier_releases import examples, trees
+from compat.features.earlier_releases.fingerprints import Tree
+from compat.features.earlier_releases.verdict import NOT_RUN, SLOW, UNCHANGED, Excepted, judge, read_exceptions
+from compat.harness.kafka_jars import ROOT
+
+RELEASES = ("74bb4128", "c932d5b", "aa29901")
+"""The released commits, newest first."""
+_LIST = Path(__file__).with_name("exceptions.toml")
+_PROGRAMS = ("git", "tar", "unshare", "ip", "curl", "jq")
+
+
+def _fingerprints(root: Path, generated: dict[str, str]) -> tuple[dict[str, str], set[str]]:
+    """Return the fingerprints of a tree's tests by node id, and the node ids of the tests with the mark `soak`."""
+    tree = Tree(root, generated)
+    paths = [*(path.relative_to(root).as_posix() for path in trees.test_files(root)), *generated]
+    fingerprints = {node_id: each for path in paths for node_id, each in tree.fingerprints(path).items()}
+    return fingerprints, {node_id for path in paths for node_id in tree.marked(path, "soak")}
+
+
+def _run_pytest(folder: Path, files: list[str], skipped: dict[str, str], jobs: int) -> dict[str, list[str]]:
+    """Run the tests of an extracted release, and return their outcomes by node id."""
+    (folder / "skipped.json").write_text(json.dumps(skipped), "utf-8")
+    isolated = ["unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "-"]
+    options = [
+        "-p",
+        f"{__package__}.plugin",
+        "-p",
+        "no:cacheprovider",
+        "--continue-on-collection-errors",
+        "--tb=native",
+    ]
+    options += ["-n", str(jobs), f"--basetemp={folder}.tmp", "--durations=40"]
+    options.append("--timeout-method=thread")  # an event loop would swallow the exception that a signal raises
+    environment = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
+    environment |= {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "no_proxy": "*"}
+    command = [*isolated, sys.executable, "-m", "pytest", *options, *files]
+    with folder.with_suffix(".log").open("w+", encoding="utf-8") as log:
+        done = subprocess.run(command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        if done.returncode not in (0, 1) or not (folder / "outcomes.json").exists():
+            log.seek(0)
+            raise ChildProcessError(f"pytest ended with status {done.returncode}:\n{log.read()[-4000:]}")
+    outcomes: dict[str, list[str]] = json.loads((folder / "outcomes.json").read_text("utf-8"))
+    return outcomes
+
+
+def check(releases: Sequence[str], folder: Path, *, runs_all: bool, jobs: int) -> bool:
+    """Print the result for each release, and return whether all have passed."""
+    text = _LIST.read_text("utf-8")
+    exceptions = read_exceptions(text, RELEASES)
+    slow = [Excepted("", test) for test in tomllib.loads(text).get("slow", ())]
+    for release in releases:
+        trees.extract(release, folder / release)
+    current, soak = _fingerprints(ROOT, examples.test_modules(ROOT, with_options=False))
+    covered = {fingerprint for node_id, fingerprint in current.items() if node_id not in soak}
+    verdicts = []
+    for release in releases:
+        root = folder / release
+        generated = examples.test_modules(root)
+        (root / "examples").mkdir()
+        for path, source in generated.items():
+            (root / path).write_text(source, "utf-8")
+        fingerprints, soak = _fingerprints(root, generated)
+        own = [each for each in exceptions if each.release == release]
+        skipped = {each.test: NOT_RUN for each in own if not each.is_run}
+        for node_id, fingerprint in () if runs_all else fingerprints.items():
+            is_excepted = any(each.covers(node_id) or each.test.startswith(f"{node_id}[") for each in own)
+            if node_id in skipped:
+                continue
+            if fingerprint in covered and not is_excepted:
+                skipped[node_id] = UNCHANGED
+            elif node_id in soak or any(each.covers(node_id) for each in slow):
+                skipped[node_id] = SLOW
+            elif not is_excepted:
+                covered.add(fingerprint)
+        files = list(dict.fromkeys(node_id.partition("::")[0] for node_id in fingerprints if node_id not in skipped))
+        outcomes = _run_pytest(root, files, skipped, jobs) if files else {}
+        for path in [path for path in outcomes if "::" not in path]:  # pytest could not import the file
+            outcomes |= {node_id: outcomes[path] for node_id in fingerprints if node_id.startswith(f"{path}::")}
+            del outcomes[path]
+        # A file without a test to run is not collected, so its cases are unknown. Skipped functions count once.
+        outcomes = {node_id: each for node_id, each in outcomes.items() if node_id.partition("[")[0] not in skipped}
+        known = fingerprints.keys() | outcomes.keys()
+        outcomes |= {node_id: ["skipped", reason] for node_id, reason in skipped.items() if node_id in known}
+        verdicts.append(judge(release, outcomes, exceptions))
+        print(*verdicts[-1].problems, verdicts[-1], sep="\n\n", flush=True)
+    return not any(verdict.problems for verdict in verdicts)
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("releases", nargs="*", metavar="COMMIT", help=f"default: {' '.join(RELEASES)}")
+    parser.add_argument("--all", action="store_true", help="also run the slow and the unchanged tests")
+    parser.add_argument("--jobs", type=int, default=3, help="the number of pytest workers (default: 3)")
+    parser.add_argument("--keep", type=Path, metavar="DIR", help="keep the trees and logs in this new folder")
+    args = parser.parse_args(arguments)
+    if missing := [name for name in _PROGRAMS if shutil.which(name) is None]:
+        parser.error(f"not installed: {', '.join(missing)}")
+    try:
+        with tempfile.TemporaryDirectory(prefix="klamm-releases-") as temporary:
+            if args.keep:
+                args.keep.mkdir(parents=True)
+            folder = (args.keep or Path(temporary)).resolve()
+            return 0 if check(args.releases or RELEASES, folder, runs_all=args.all, jobs=args.jobs) else 1
+    except (trees.MissingCommit, OSError, ValueError) as error:
+        print(f"error: {error}", file=sys.stderr)
+        return 2
+
+
+if __name__ == "__main__":
+    sys.exit(main())

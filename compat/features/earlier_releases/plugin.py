@@ -1,0 +1,56 @@
+"""The pytest plugin for a release's tree: skips the tests that `skipped.json` names, and writes `outcomes.json`."""
+
+from __future__ import annotations
+
+import json
+import os
+from pathlib import Path
+from typing import Any, NoReturn
+
+import pytest
+
+_outcomes: dict[str, tuple[str, str]] = {}
+"""Node id -> the outcome, and the failure or the reason for the skip."""
+
+
+class Removed:
+    """Stands for an internal name that klamm no longer has, so that only the tests that use it fail."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def __call__(self, *arguments: object, **named: object) -> NoReturn:
+        raise AttributeError(f"{self._name} no longer exists")
+
+    def __getattr__(self, name: str) -> NoReturn:
+        self()
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    skipped = json.loads((config.rootpath / "skipped.json").read_text("utf-8"))
+    for item in items:
+        if reason := skipped.get(item.nodeid) or skipped.get(item.nodeid.partition("[")[0]):
+            item.add_marker(pytest.mark.skip(reason))
+
+
+def pytest_collectreport(report: pytest.CollectReport) -> None:
+    if report.failed:
+        _outcomes[report.nodeid] = "failed", report.longreprtext
+
+
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    if report.failed:
+        output = "".join(f"\n{text}" for _, text in report.sections)[-2000:]
+        if _outcomes.get(report.nodeid, ("",))[0] != "failed":
+            _outcomes[report.nodeid] = "failed", report.longreprtext + output
+    elif report.skipped:
+        location: Any = report.longrepr
+        reason = location[2] if isinstance(location, tuple) else "expected to fail"
+        _outcomes[report.nodeid] = "skipped", reason.removeprefix("Skipped: ")
+    elif report.when == "call":
+        _outcomes[report.nodeid] = "passed", ""
+
+
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    if "PYTEST_XDIST_WORKER" not in os.environ:
+        Path(session.config.rootpath, "outcomes.json").write_text(json.dumps(_outcomes), "utf-8")

@@ -1,0 +1,86 @@
+"""The check of earlier releases notices a break, a stale exception, an empty run and a missing commit."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from compat.features.earlier_releases import trees
+from compat.features.earlier_releases.__main__ import main
+from compat.features.earlier_releases.fingerprints import Tree
+from compat.features.earlier_releases.verdict import UNCHANGED, Excepted, judge, read_exceptions
+
+PASSED, FAILED = ("passed", ""), ("failed", "assert 1 == 2")
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "excepted", "problem"),
+    [
+        ({"f::a": PASSED, "f::b[1]": FAILED}, ["f::b"], None),
+        ({"f::a": PASSED, "f::b": FAILED}, [], "f::b fails:\nassert 1 == 2"),
+        ({"f::a": PASSED, "f::b": FAILED, "f::b2": FAILED}, ["f::b"], "f::b2 fails"),
+        ({"f::a": PASSED, "f::b": FAILED}, ["f"], "f::a passes: remove its stale exception"),
+        ({"f::a": PASSED}, ["f::gone"], "has no test f::gone"),
+        ({"f::a": ("skipped", UNCHANGED)}, [], "no test ran"),
+        ({}, [], "no test ran"),
+    ],
+)
+def test_verdict(outcomes: dict[str, tuple[str, str]], excepted: list[str], problem: str | None) -> None:
+    exceptions = [Excepted("other", "f"), *(Excepted("old", test) for test in excepted)]
+    problems = judge("old", outcomes, exceptions).problems
+    assert [problem in each for each in problems] == [True] if problem else not problems
+
+
+def test_the_counts() -> None:
+    outcomes = {"f::a": PASSED, "f::b": FAILED, "f::c": ("skipped", UNCHANGED), "f::d": ("skipped", "needs Node")}
+    assert str(judge("old", outcomes, [Excepted("old", "f::b")])) == (
+        "old: 2 ran, 1 passed, 1 excepted, 0 failed; not run: 1 functions unchanged in a later tree, 1 skipped"
+    )
+
+
+@pytest.mark.parametrize("more", ['kind = "internals"', 'kind = "inconvenient"\nreason = "It fails."'])
+def test_an_exception_needs_a_reason_of_a_known_kind(more: str) -> None:
+    with pytest.raises(ValueError, match="needs a reason, and a kind"):
+        read_exceptions(f'[[exception]]\ntests = ["f"]\nreleases = ["old"]\n{more}', ["old"])
+
+
+@pytest.mark.needs("git", "tar", "unshare", "ip", "curl", "jq")
+def test_a_missing_commit(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["0" * 40]) == 2
+    assert "git fetch --unshallow" in capsys.readouterr().err
+
+
+FILES = {
+    "tests/cli/test_it.py": 'from tests.helper import LIMIT\ndef test_a(cluster):\n    """Text."""\n    assert LIMIT\n',
+    "tests/cli/conftest.py": "def cluster(): return 1\n",
+    "tests/helper.py": "LIMIT = 2\nOTHER = 3\n",
+}
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_same"),
+    [
+        ("assert LIMIT", "assert LIMIT\ndef test_b(): pass", True),
+        ("Text.", "Another text.", True),
+        ("OTHER = 3", "OTHER = 4", True),
+        ("assert LIMIT", "assert not LIMIT", False),
+        ("LIMIT = 2", "LIMIT = 4", False),
+        ("return 1", "return 4", False),
+        ("def test_a", "pytestmark = 1\ndef test_a", False),
+    ],
+)
+def test_a_test_is_unchanged_only_with_all_that_it_uses(tmp_path: Path, old: str, new: str, is_same: bool) -> None:
+    trees_of = [Tree(tmp_path, files) for files in (FILES, {k: text.replace(old, new) for k, text in FILES.items()})]
+    before, after = (tree.fingerprints("tests/cli/test_it.py")["tests/cli/test_it.py::test_a"] for tree in trees_of)
+    assert (before == after) is is_same
+
+
+def test_only_internal_imports_are_adapted() -> None:
+    public = "from klamm.testing import WireClient\n"
+    assert trees.with_current_imports(public) == public
+    names: dict[str, object] = {}
+    exec(trees.with_current_imports("from klamm.seams import (\n    SystemClock,\n    NoSuchName,\n)\n"), names)
+    assert getattr(names["SystemClock"], "__module__", "").startswith("klamm.runtime")
+    with pytest.raises(AttributeError, match=r"klamm\.seams\.NoSuchName no longer exists"):
+        exec("NoSuchName()", names)
