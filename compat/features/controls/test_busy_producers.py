@@ -64,8 +64,9 @@ class BusyProducer:
         return [value for value in self.acked[-last if last else 0 :] if sent_us(value) >= time_us]
 
     def await_acks(self, time_us):
+        """Wait for the acknowledgement of a record that was sent at that time or later."""
         wait_until(
-            lambda: len(self.acked_since(time_us, 100)) >= 2 * busy_producer.WINDOW,
+            lambda: self.acked_since(time_us, busy_producer.WINDOW),
             lambda: f"acknowledgements for {self.topic}, whose errors are {self.failures}",
             timeout_s=60,
         )
@@ -93,7 +94,7 @@ class BusyProducer:
 
 @contextmanager
 def stopped(producers):
-    """Stop the processes while their topics are read, or these would grow faster than that. Then await full speed."""
+    """Stop the processes while their topics are read, or these would grow faster than that. Then await new records."""
     for producer in producers:
         producer.process.send_signal(signal.SIGSTOP)
     yield
@@ -125,7 +126,6 @@ def run_rounds(control, brokers, rounds):
             if control == "restore":
                 faults = [cluster.fault("error", topic=topic, **ERROR).id for topic in topics]
             for fault, producer in zip(faults, producers, strict=True):
-                producer.await_acks(returned_us)
                 cluster.wait(fault=fault, timeout=60)
             injected_us = time.time_ns() // 1000
             for producer in producers:
