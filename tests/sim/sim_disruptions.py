@@ -106,6 +106,8 @@ class Disruptions:
 
     async def _cut_power_after_a_restart(self) -> None:
         """Kill a broker, if possible inside a truncation. Cut its power after it has appended again."""
+        for machine in self._machines:
+            machine.disk.fsync_directory("/")  # a directory that `sim_restarts.py` has put back must stay there
         machine = self._draw.choice(self._cluster.brokers)
         if self._world.replication_factor > 1:
             machine = await self._interrupt_a_truncation()
