@@ -81,6 +81,7 @@ test("the controls of the whole cluster", async () => {
   assert.equal((await cluster.records("prices", slow)).length, 3);
   await cluster.createTopic("orders", { partitions: 2, replicationFactor: 3, config: { "retention.ms": 1 }, ...slow });
   assert.equal((await cluster.move({ topic: "orders", partition: 1, to: 2, ...slow })).leader, 2);
+  // @ts-expect-error: the server refuses it, too
   await assert.rejects(cluster.reset({ keep: ["topics"] }), /each item of keep/);
   await cluster.reset({ keep: ["users", "acls"], ...slow });
   await assert.rejects(cluster.records("orders"), { status: 404 });
