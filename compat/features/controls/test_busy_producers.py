@@ -125,7 +125,7 @@ def run_rounds(control, brokers, rounds):
             faults = range(1, len(topics) + 1)
             if control == "restore":
                 faults = [cluster.fault("error", topic=topic, **ERROR).id for topic in topics]
-            for fault, producer in zip(faults, producers, strict=True):
+            for fault in faults:
                 cluster.wait(fault=fault, timeout=60)
             injected_us = time.time_ns() // 1000
             for producer in producers:
