@@ -92,6 +92,7 @@ soak-seeds: $(STAMP)
 		$(BIN)/python -m tests.sim.$$name --seeds 50 --from $(SEED) || exit; done
 	$(BIN)/python -m tests.sim.shortcut --seeds 1000 --from $(SEED) --sanitize
 	$(BIN)/python -m tests.sim.controls --seeds 1000 --from $(SEED)
+	$(BIN)/python -m tests.sim.resets --seeds 1000 --from $(SEED)
 	$(BIN)/python -m tests.sim.nodes --seeds 50 --from $(SEED) --busy --snapshots
 	$(BIN)/python -m compat.differential.sequences --count 100 --seed $(SEED)
 
@@ -103,6 +104,7 @@ soak-compat: $(STAMP)
 		--ignore compat/features/image --ignore compat/features/systems --ignore compat/features/packages
 	$(BIN)/python -m pytest compat/features/proxy -p no:cacheprovider --target kafka
 	$(BIN)/python -m compat.kafka_python.new_consumers
+	$(BIN)/python -m compat.earlier_releases --all
 
 soak-kills: $(STAMP)
 	$(BIN)/python -m compat.kill_loop --target klamm --rounds 20
