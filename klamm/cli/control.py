@@ -71,21 +71,22 @@ def run(args: argparse.Namespace) -> int:
         arguments = parse_arguments(args.name, args.arguments)
         url, config = arguments.pop("url", args.url), arguments.pop("command_config", args.command_config)
         settings = read_settings(config)
+        added: dict[str, Any] = {"details": True} if args.name == "restore" else {}
         if url is None and os.environ.get(URL_VARIABLE):
             url = os.environ[URL_VARIABLE]
         elif url is None:
-            url, arguments = _DEFAULT_URL, _guard_default_port(args.name, settings) | arguments
-        adds_details = args.name == "restore" and "details" not in arguments
-        status, result, text = _post(
-            url, settings, args.name, arguments | {"details": True} if adds_details else arguments
-        )
+            url, added = _DEFAULT_URL, added | _guard_default_port(args.name, settings)
+        status, result, text = _post(url, settings, args.name, added | arguments)
+        if status == BAD_ARGUMENT and any(name in result["error"] for name in added):  # the port of an earlier release
+            status, result, text = _post(url, settings, args.name, arguments)
     except (OSError, ValueError, ControlError) as error:
         return report(error, 2)
     if status == 200:
         if CONTROLS[args.name].deletes and "text" in result:
             report(result["text"])
-        # Not encoded again, so that numbers keep their digits.
-        print(json.dumps({"rejoined_members": result["rejoined_members"]}) if adds_details else text)
+        if "details" in added.keys() - arguments.keys():
+            text = json.dumps({"rejoined_members": result["rejoined_members"]})
+        print(text)  # not encoded again, so that numbers keep their digits
         return 0
     if result.get("saw") is not None:
         print(json.dumps(result["saw"]))

@@ -38,7 +38,7 @@ async def released_at_exit(order: Order) -> AsyncIterator[None]:
 
 @per_engine
 def _hold(inside: Inside, api_keys: Collection[int] | None) -> Work[None]:
-    """The end of a complete hold also ends the pause of `drain_transactions`."""
+    """Hold the requests of these APIs. Unless that means all, also allow new transactions again."""
     faults = faults_of(inside.broker)
     if api_keys is None or api_keys:
         faults.hold_clients(_REASON, api_keys)

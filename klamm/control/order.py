@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Hashable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypeAlias, TypeVar
 
@@ -24,6 +24,7 @@ P = ParamSpec("P")
 InNode: TypeAlias = "Callable[Concatenate[Inside, P], Work[R]]"
 
 _POLL_FIRST_MS, _POLL_MAX_MS = 1, 20
+_FINISH_MS: Final = 10_000
 _PASSING: Final = frozenset({errors.BROKER_NOT_AVAILABLE, errors.NOT_CONTROLLER})
 """With those that Kafka calls retriable: errors after which a wait goes on."""
 
@@ -149,8 +150,10 @@ class Controlled:
         await node.start()
         if (back := self.down.pop(node.serving.node_id, None)) is not None:
             back.set_result(None)
-        if node not in self.brokers:
-            return
+        if node in self.brokers:  # shielded, or a cancellation would leave its clients held
+            await asyncio.shield(self._prepare_restarted(node))
+
+    async def _prepare_restarted(self, node: Node) -> None:
         with contextlib.suppress(KafkaError):  # it has ended again
             for key in list(self.repeated):
                 if key in self.repeated:  # a control can replace or remove it during the previous call
@@ -225,6 +228,24 @@ class Order:
             clock.call_later(pause_ms, partial(pause.resolve, None))
             await pause
             pause_ms = min(2 * pause_ms, _POLL_MAX_MS)
+
+    async def uninterrupted(self, work: Coroutine[Any, Any, R]) -> R:
+        """Run steps that must not stop half way, such as those between killing the nodes and starting them again.
+
+        They get `_FINISH_MS` beyond the control's timeout. A cancellation takes effect when they are done.
+        """
+        deadline_ms, now_ms = self._deadline_ms, self.cluster.clock.monotonic_ms()
+        self._deadline_ms = max(deadline_ms, now_ms) + _FINISH_MS
+        task = asyncio.ensure_future(asyncio.wait_for(work, (self._deadline_ms - now_ms) / 1000))
+        try:
+            return await asyncio.shield(task)
+        except asyncio.CancelledError:
+            with contextlib.suppress(Exception):  # the caller gets the cancellation instead
+                await task
+                self.waits_for("it has replaced the state, but has not waited for the clients")
+            raise
+        finally:
+            self._deadline_ms = deadline_ms
 
     async def settle(self) -> None:
         """Wait until all running brokers have applied the metadata that any running node has."""

@@ -47,17 +47,27 @@ async def reset(order: Order, *, keep: Collection[Kept] = ()) -> dict[str, Any]:
         await order.settle()
         await abort_transactions(order)
         await reserve_schema_ids(order)
-        deleted_topics = await _replace_topics(order, seed)
-        deleted_groups: set[str] = set()
-        await order.until(partial(_dissolve_groups, order, deleted_groups))
-        await plant(Seed(schemas=seed.schemas), order)
-        await hold_requests(order, [apis.PRODUCE])
+        deleted_topics, deleted_groups = await order.uninterrupted(_replace_state(order, seed))
+        await hold_requests(order, held_for_members(seed))
         held_ms = cluster.clock.monotonic_ms() - held_since_ms
         await order.until(lambda: order.on_brokers(_check_aware, held_ms))
         await plant(Seed(records=seed.records), order)
         await order.until(lambda: order.on_brokers(_finish))
     await order.settle()
     return report_deletion(order, "reset", topics=deleted_topics, groups=deleted_groups)
+
+
+def held_for_members(seed: Seed) -> list[int]:
+    """Return the APIs that stay held while members rejoin. A consumer at `latest` must start after declared records."""
+    return [apis.PRODUCE, apis.LIST_OFFSETS] if seed.records else [apis.PRODUCE]
+
+
+async def _replace_state(order: Order, seed: Seed) -> tuple[set[str], set[str]]:
+    """Replace topics, groups and schemas. Returns the names of the deleted topics and groups."""
+    deleted_topics, deleted_groups = await _replace_topics(order, seed), set[str]()
+    await order.until(partial(_dissolve_groups, order, deleted_groups))
+    await plant(Seed(schemas=seed.schemas), order)
+    return deleted_topics, deleted_groups
 
 
 async def _replace_topics(order: Order, seed: Seed) -> set[str]:

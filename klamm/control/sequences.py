@@ -64,6 +64,8 @@ class BrokerSequences:
 
         Reading only then includes the batches that were still being appended when the control began.
         """
+        if self._watched:  # the last control has failed before it could carry them over
+            self._missing = self.read()
         topics = self._broker.metadata.image.topics.by_name
         self._watched = [
             (name, index, self._former((topics[name].topic_id, index)), log.producers)

@@ -76,7 +76,8 @@ async def snapshot(order: Order) -> dict[str, Any]:
     taken = order.cluster.kept(Snapshots).taken
     async with released_at_exit(order):
         await _drain(order)
-        await _hold(order, nodes)
+        await hold_requests(order, None)
+        await _await_no_transaction(order, nodes)
         await order.settle()
         await await_replication(order)
         taken.append(await order.until(take))
@@ -89,26 +90,34 @@ async def restore(order: Order, *, id: int, details: bool = False) -> dict[str, 
         ids = f"the ids are 1 to {len(kept.taken)}" if kept.taken else "none has been taken"
         raise ControlError(NOT_FOUND, f"there is no snapshot {id}: {ids}")
     wanted = kept.taken[id - 1]
-    async with contextlib.AsyncExitStack() as fetches:
+    stopped = [node for node in nodes if not node.is_ready]
+
+    async def replace_nodes() -> remedies.Known:
+        known = await _end_all(order, nodes, connections)
+        remedies.raise_epochs(kept.epochs, known.image, wanted.image)
+        remember_ages(order, wanted.ages)
+        for node in nodes:
+            node.disk = wanted.disks[node.serving.node_id].copy()
+        order.waits_for("the nodes are starting")
+        await _start_all(order.cluster, nodes)
+        connections.attach(_brokers(nodes))
+        await remedies.continue_metadata(order, known, wanted.image, kept.epochs)
+        await remedies.continue_producers(order, known)
+        await refusing_fetches.enter_async_context(members.expelled(order))
+        return known
+
+    async with contextlib.AsyncExitStack() as refusing_fetches:
         with ClientConnections() as connections:
             async with released_at_exit(order):
-                await _start_stopped(order, nodes)
-                await _drain(order)
+                await (drain_transactions(order, GRACE_MS, GRACE_MS) if stopped else _drain(order))
                 await connections.pause(order, _brokers(nodes))
-                await _hold(order, nodes)
+                await hold_requests(order, None)
+                if stopped:
+                    await order.uninterrupted(_start_stopped(order, stopped))
+                await _await_no_transaction(order, nodes)
                 members = await remedies.FormerMembers.of(order)
                 await reserve_schema_ids(order)
-                known = await _end_all(order, nodes, connections)
-                remedies.raise_epochs(kept.epochs, known.image, wanted.image)
-                remember_ages(order, wanted.ages)
-                for node in nodes:
-                    node.disk = wanted.disks[node.serving.node_id].copy()
-                order.waits_for("the nodes are starting")
-                await _start_all(order.cluster, nodes)
-                connections.attach(_brokers(nodes))
-                await remedies.continue_metadata(order, known, wanted.image, kept.epochs)
-                await remedies.continue_producers(order, known)
-                await fetches.enter_async_context(members.expelled(order))
+                known = await order.uninterrupted(replace_nodes())
         result = {"rejoined_members": await members.await_aware(order)}
     newer = [topic.name for key, topic in known.image.topics.by_id.items() if key not in wanted.image.topics.by_id]
     deletion = report_deletion(
@@ -117,19 +126,16 @@ async def restore(order: Order, *, id: int, details: bool = False) -> dict[str, 
     return result | deletion if details else result
 
 
-async def _start_stopped(order: Order, nodes: Sequence[Node]) -> None:
+async def _start_stopped(order: Order, stopped: Sequence[Node]) -> None:
     """Start the stopped nodes on their own data, because only they know some sequences, epochs, members and schema ids.
 
     Their clients are held, so the transactions that the outage has left open are aborted.
     """
-    if stopped := [node for node in nodes if not node.is_ready]:
-        await drain_transactions(order, GRACE_MS, GRACE_MS)
-        await hold_requests(order, None)
-        order.waits_for("the stopped nodes are starting")
-        await _start_all(order.cluster, stopped)
-        await order.settle()
-        await order.require_all_brokers(includes_stopped=True)
-        await abort_transactions(order)
+    order.waits_for("the stopped nodes are starting")
+    await _start_all(order.cluster, stopped)
+    await order.settle()
+    await order.require_all_brokers(includes_stopped=True)
+    await abort_transactions(order)
 
 
 async def _drain(order: Order) -> None:
@@ -137,13 +143,12 @@ async def _drain(order: Order) -> None:
     await drain_transactions(order, 500 * order.timeout_s, math.inf)
 
 
-async def _hold(order: Order, nodes: Sequence[NodeInMemory]) -> None:
-    """Hold all client requests, and wait until all transactions have ended. Raises ControlError if one is open."""
+async def _await_no_transaction(order: Order, nodes: Sequence[NodeInMemory]) -> None:
+    """Wait until all transactions have ended. Raises ControlError if one is open."""
 
     async def check() -> None:
         _check_transactions(nodes)
 
-    await hold_requests(order, None)
     await order.until(check)
 
 

@@ -14,11 +14,11 @@ from klamm.control.deletion_report import report_deletion
 from klamm.control.errors import NotYet
 from klamm.control.hold import hold_requests, released_at_exit
 from klamm.control.order import Order
-from klamm.control.presence import SILENCE_MS
+from klamm.control.reset import held_for_members
 from klamm.control.seeding import Seed, plant
 from klamm.control.topics import Deleted
 from klamm.engine.outside import Outside, ask, remove_members
-from klamm.kproto import apis, errors
+from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.list_config_resources import ListConfigResourcesRequest
@@ -38,6 +38,8 @@ _OWN_SOURCES: Final = {_CLIENT_METRICS: 7, _GROUP: 8}
 _SWITCHED_OFF: Final = (errors.SECURITY_DISABLED, errors.DELEGATION_TOKEN_AUTH_DISABLED, errors.UNSUPPORTED_VERSION)
 _OPEN_STATES: Final = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"]
 _TRANSACTION_MS: Final = 1
+_REJOIN_MS: Final = 6000
+"""A second more than Kafka's default heartbeat interval for consumer groups."""
 _PARTS: Final = {"users": ("users", "tokens"), "acls": ("acls",), "quotas": ("quotas",), "settings": ("configs",)}
 """The fields of `_State` that each item of `keep` stands for."""
 
@@ -94,9 +96,9 @@ async def reset(order: Order, *, keep: Collection[Kept] = ()) -> dict[str, Any]:
             await _run(order, partial(_create_topics, again))
             await order.settle()
         await _run(order, partial(_dissolve_groups, expelled))
-        await hold_requests(order, [apis.PRODUCE])
+        await hold_requests(order, held_for_members(seed))
         # As with klamm, a member that has not joined again by then is not polled, or gone.
-        deadline_ms = cluster.clock.monotonic_ms() + SILENCE_MS
+        deadline_ms = cluster.clock.monotonic_ms() + _REJOIN_MS
         await _run(order, lambda: _check_back(expelled if cluster.clock.monotonic_ms() < deadline_ms else {}))
         await _run(order, partial(_delete_unused, [group_id for group_id, count in expelled.items() if count]))
         if seed.records:

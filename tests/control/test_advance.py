@@ -25,18 +25,6 @@ def shared():
         yield cluster
 
 
-@pytest.fixture
-def cluster():
-    with Cluster(config=CONFIG) as cluster:
-        yield cluster
-
-
-@pytest.fixture
-def world(cluster):
-    with world_of(cluster) as world:
-        yield world
-
-
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_a_deadline_ends_as_on_kafka(shared, name):
     run, outcome = SCENARIOS[name]

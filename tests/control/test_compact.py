@@ -12,12 +12,6 @@ def cluster():
         yield cluster
 
 
-@pytest.fixture
-def world(cluster):
-    with world_of(cluster) as world:
-        yield world
-
-
 def removed(cluster, world):
     return cluster.compact(world.name)["removed_records"]
 

@@ -1,23 +1,12 @@
 """An idempotent producer continues over `reset` and `restore`, and no batch overtakes another."""
 
+import asyncio
+import pkgutil
+import threading
+
 import pytest
 
-from klamm.testing import Cluster
-from tests.control.test_advance import CONFIG, world_of
-
 OUT_OF_ORDER = "OUT_OF_ORDER_SEQUENCE_NUMBER"
-
-
-@pytest.fixture
-def cluster():
-    with Cluster(config=CONFIG) as cluster:
-        yield cluster
-
-
-@pytest.fixture
-def world(cluster):
-    with world_of(cluster) as world:
-        yield world
 
 
 def send(world, *sequences, epoch=0):
@@ -90,3 +79,39 @@ def test_a_client_may_count_from_zero_in_a_recreated_topic(cluster, world):
     cluster.reset()
     world.create_topic()
     assert send(world, 0, 2, 1) == ["NONE", OUT_OF_ORDER, "NONE"]
+
+
+def test_a_first_batch_that_was_overtaken_is_not_acknowledged(cluster, world):
+    world.create_topic()
+    send(world, 0, 1, 2, 3)
+    cluster.reset()
+    world.create_topic()
+    assert send(world, 1, 0) == ["NONE", OUT_OF_ORDER]
+
+
+@pytest.mark.parametrize(
+    ("control", "step"), [("reset", "sequences.carry_over"), ("restore", "remedies.continue_metadata")]
+)
+async def test_a_control_that_is_cancelled_half_way_still_carries_them_over(cluster, world, control, step, monkeypatch):
+    world.create_topic()
+    arguments = cluster.snapshot() if control == "restore" else {}
+    send(world, 0, 1)
+    usual, is_half_way = pkgutil.resolve_name(f"klamm.control.{step}"), threading.Event()
+
+    async def after_the_cancellation(*given):
+        is_half_way.set()
+        while not any(task.cancelling() for task in asyncio.all_tasks()):
+            await asyncio.sleep(0.001)
+        await usual(*given)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(f"klamm.control.{step}", after_the_cancellation)
+        running = asyncio.ensure_future(cluster.aio.control(control, **arguments))
+        await asyncio.to_thread(is_half_way.wait, 30)
+        running.cancel()
+        await asyncio.wait([running])
+    cluster.snapshot()  # it waits for the cancelled control
+    world.reconnect()
+    if world.name not in cluster.topics():
+        world.create_topic()
+    assert send(world, 3, 2) == [OUT_OF_ORDER, "NONE"]

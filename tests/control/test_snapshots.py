@@ -15,18 +15,6 @@ from tests.control.timed import Assigned, join
 BROKERS = [1, pytest.param(3, marks=pytest.mark.soak)]
 
 
-@pytest.fixture
-def cluster():
-    with Cluster(config=CONFIG) as cluster:
-        yield cluster
-
-
-@pytest.fixture
-def world(cluster):
-    with world_of(cluster) as world:
-        yield world
-
-
 def restore(cluster, world, snapshot):
     result = cluster.restore(snapshot)
     world.reconnect()

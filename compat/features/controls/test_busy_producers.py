@@ -135,6 +135,8 @@ def run_rounds(control, brokers, rounds):
         restarts = {each.topic: (each.restarts, dict(each.failures)) for each in producers if each.failures}
         print(f"{rounds} of {control} on {brokers} brokers: {checked} records stored once; errors: {restarts}")
         assert not [each.failures for each in producers if each.failures and not each.is_transactional]
+        # A reset fences a transaction that takes over a second, as on a busy machine. A restore waits for it.
+        assert control == "reset" or not any(each.restarts for each in producers)
 
 
 @pytest.mark.parametrize("control", ["reset", "restore"])

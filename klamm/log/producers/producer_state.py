@@ -187,7 +187,7 @@ class ProducerState:
         last = self._last_before(entry.producer_id, producer_epoch)
         if is_from_snapshot or producer_epoch != entry.producer_epoch or first_sequence > entry.last_sequence:
             return first_sequence <= last + 1
-        if last_sequence <= last:
+        if first_sequence and last_sequence <= last:  # 0 may be a new batch of a client that counts from 0 again
             raise KafkaError(errors.DUPLICATE_SEQUENCE_NUMBER)
         return False
 
