@@ -43,7 +43,11 @@ def complete(broker: Broker, context: RequestContext, request: Any, results: Map
 
 
 def _send(broker: Broker, context: RequestContext, request: Any) -> Work[Any]:
-    """Controllers accept some settings of brokers only in an envelope, which shows that a broker has checked them."""
-    if any(resource.resource_type == BROKER_RESOURCE for resource in request.resources):
+    """Send a request to the controller, in an envelope if the response depends on that.
+
+    Controllers accept some broker settings only in an envelope, which shows that a broker has checked them. They also
+    have another error message for an unknown resource type without it.
+    """
+    if any(each.resource_type == BROKER_RESOURCE or each.resource_type not in KINDS for each in request.resources):
         return (yield from forward(broker, context, request))
     return (yield broker.controller.send(request))
