@@ -59,10 +59,10 @@ class Descriptors:
             self._fill()
             while len(self._spares) > count:
                 os.close(self._spares.pop())
-            if count and self not in sys.meta_path:
-                sys.meta_path.insert(0, self)
-            elif not count and self in sys.meta_path:
-                sys.meta_path.remove(self)
+            if bool(count) != (self in sys.meta_path):
+                # Replace the list: an import on another thread may be iterating over it, and would skip a finder.
+                others = [finder for finder in sys.meta_path if finder is not self]
+                sys.meta_path = [self, *others] if count else others
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> None:
         """Free the reserve before a module is imported, if no other descriptor is free.

@@ -211,3 +211,12 @@ def test_a_last_attempt_to_flush_is_reported_once(lab: Any, caplog: pytest.LogCa
     lab.disk.fail("open", errno.EMFILE)
     assert isinstance(log.flush().error, TooManyOpenFiles)
     assert caplog.text.count("cannot open a file in log directory") == 1
+
+
+def test_dropping_the_reserve_does_not_disturb_an_import(use_up: Any) -> None:
+    """A cluster can stop on its thread while the test's thread iterates over `sys.meta_path`."""
+    finders = iter(sys.meta_path)
+    expected = sys.meta_path[1:]
+    assert next(finders) is DESCRIPTORS
+    DESCRIPTORS.reserve(0)
+    assert list(finders) == expected == sys.meta_path
