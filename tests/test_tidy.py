@@ -61,8 +61,12 @@ OWN_WORK = re.compile(
 OWN_WORK_ALLOWED = ("runtime/", "cli/", "testing/", "launch/", "engine/", "system/")
 # A task that nobody awaits can die unseen, unless it is started with `klamm.runtime.tasks.spawn`.
 BARE_TASKS = re.compile(r"\b(?:ensure_future|create_task)\(")
-BARE_TASKS_ALLOWED = ("runtime/tasks.py", "system/tcp.py", "control/", "engine/", "launch/")
-"""`klamm.system` cannot import the runtime, so its tasks report their errors themselves."""
+BARE_TASKS_ALLOWED = (
+    "runtime/tasks.py",
+    "system/tcp.py",  # cannot import the runtime, and reports the errors itself
+    *("control/port.py", "launch/child.py"),  # send the error to the caller
+    *("control/snapshots.py", "engine/node.py", "engine/outside.py", "launch/runner.py"),  # await their tasks
+)
 
 
 def name_of(path: Path) -> str:

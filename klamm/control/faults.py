@@ -26,6 +26,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Work
+from klamm.runtime.tasks import spawn
 from klamm.server.network.injected_fault import AWAITING_RULES, faults_of
 from klamm.tuples import NamedTuple
 
@@ -34,6 +35,7 @@ _REMOVED_MAX: Final = 1000
 """The counts of so many removed rules are kept."""
 _SHOWN_MAX: Final = 10
 _POLL_MS: Final = 10
+_RESTART_MS: Final = 500
 
 _Candidates = list[tuple[int, frozenset[Item] | None]]
 """By the ids of their rules, for the way between processes."""
@@ -113,7 +115,8 @@ class Ledger:
         self._removed_ms: dict[int, int] = {}
         self._ids = itertools.count(1)
         self._misses: dict[int, tuple[dict[str, None], dict[str, None]]] = {}
-        self._counting: list[asyncio.Task[None]] = []
+        self._counting: dict[int, asyncio.Task[None]] = {}
+        """By node id."""
 
     def add(self, rule: Rule, rule_id: int | None = None) -> None:
         rule.id = rule_id or next(self._ids)
@@ -154,9 +157,18 @@ class Ledger:
         cluster.on_rules()
         are_copies = await cluster.on_running(_install, self.active, os.getpid())
         if any(are_copies) or (not are_copies and cluster.may_have_children):
-            self._counting = self._counting or [
-                asyncio.ensure_future(self._count_for(cluster, node)) for node in cluster.brokers
-            ]
+            for node in cluster.brokers:
+                if node.serving.node_id not in self._counting:
+                    self._start_counting(cluster, node)
+
+    def _start_counting(self, cluster: Controlled, node: Node) -> None:
+        """Start the task that counts for a broker. It is restarted after a failure, because requests wait for it."""
+        restart = partial(self._start_counting, cluster, node)
+        self._counting[node.serving.node_id] = spawn(
+            self._count_for(cluster, node),
+            "count the hits of fault rules",
+            lambda _: cluster.clock.call_later(_RESTART_MS, restart),
+        )
 
     async def _count_for(self, cluster: Controlled, node: Node) -> None:
         """Count the requests of a broker in a child process, until the event loop ends."""
@@ -260,6 +272,8 @@ def _exchange(inside: Inside, decisions: Sequence[_Decision]) -> Work[list[_Cand
         by_id = {rule.id: rule for rule, _ in candidates}
         undecided.used_up.update(used_up)
         reply.resolve([Candidate(by_id[rule_id], items) for rule_id, items in applied])
+    for _, reply in undecided.sent[len(decisions) :]:  # counting has failed, so no rule applies
+        reply.resolve([])
     if not undecided.unsent:
         undecided.arrival = Reply()
         yield undecided.arrival

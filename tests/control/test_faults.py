@@ -11,6 +11,7 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from compat.harness.waiting import eventually, wait_until, wait_until_ready
+from klamm.control.faults import Ledger
 from klamm.control.table import describe
 from klamm.kproto import apis, errors
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
@@ -308,3 +309,20 @@ def test_an_unstable_offset_is_an_error_of_partitions(cluster, client, version, 
     (of_group,) = response.groups or [response]
     rows = [(row.partition_index, row.error_code) for each in of_group.topics for row in each.partitions]
     assert (of_group.error_code, rows) == (0, [(1, errors.UNSTABLE_OFFSET_COMMIT)])
+
+
+@pytest.mark.slow
+def test_a_bug_while_counting_holds_no_request(monkeypatch, caplog):
+    decide, bugs = Ledger._decide, [RuntimeError("a bug")]
+
+    def fail_once(ledger, matched):
+        if bugs:
+            raise bugs.pop()
+        return decide(ledger, matched)
+
+    monkeypatch.setattr(Ledger, "_decide", fail_once)
+    caplog.set_level("ERROR", "klamm")
+    with Cluster(brokers=2, controllers=1, process=True) as cluster:
+        cluster.fault("error", **LISTING)
+        assert [listed(cluster), listed(cluster)] == [errors.NONE, FAILED]
+    assert "cannot count the hits of fault rules" in caplog.text
