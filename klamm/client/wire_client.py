@@ -41,6 +41,7 @@ class WireClient:
         host = host.strip("[]")
         self._socket = socket.create_connection((host, int(port)), timeout=timeout_s)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        SYSTEM.disable_sigpipe(self._socket)
         if tls is not None:
             self._socket = tls.wrap_socket(self._socket, server_hostname=host)
         self._client_id = client_id

@@ -122,6 +122,9 @@ class System(Protocol):
     def wait_readable(self, pipe: IO[bytes], seconds: float, /) -> bool:
         """Wait until a pipe has data or has ended. False after `seconds`."""
 
+    def disable_sigpipe(self, own: socket.socket, /) -> None:
+        """Keep a socket from raising SIGPIPE on macOS, where `without_sigpipe` has no effect."""
+
     def without_sigpipe(self) -> AbstractContextManager[None]:
         """Make a write to a closed connection or pipe fail with EPIPE, whatever the program's action for SIGPIPE is.
 

@@ -26,6 +26,7 @@ assert sys.platform != "win32"
 # FreeBSD adds an int32 at the end.
 _FLOCK_BYTES: Final = 32
 _FLOCK_TYPE_AT: Final = 20 if sys.platform.startswith(("darwin", "freebsd", "openbsd", "netbsd", "dragonfly")) else 0
+_SO_NOSIGPIPE: Final = 0x1022  # on macOS; the socket module lacks it
 _INT16: Final = struct.Struct("h")
 _UNSUPPORTED: Final = frozenset({errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.ENOSYS})
 """The errors of a system or file system that does not have an operation."""
@@ -145,6 +146,7 @@ def machine_memory() -> int:
 
 
 def prepare_binding(unbound: socket.socket, is_shared: bool) -> None:
+    disable_sigpipe(unbound)  # accepted sockets inherit it
     unbound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     if is_shared and hasattr(socket, "SO_REUSEPORT"):
         unbound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
@@ -220,9 +222,14 @@ def wait_readable(pipe: IO[bytes], seconds: float) -> bool:
     return bool(polling.poll(max(seconds, 0) * 1000))
 
 
+def disable_sigpipe(own: socket.socket) -> None:
+    if sys.platform == "darwin":
+        own.setsockopt(socket.SOL_SOCKET, _SO_NOSIGPIPE, 1)
+
+
 @contextmanager
 def without_sigpipe() -> Iterator[None]:
-    if sys.platform == "darwin":  # it signals the process, not the thread; uvloop sets SO_NOSIGPIPE on its sockets
+    if sys.platform == "darwin":  # it signals the process, so blocking the signal in one thread has no effect
         yield
     else:
         former = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGPIPE])

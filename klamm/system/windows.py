@@ -346,8 +346,12 @@ def wait_readable(pipe: IO[bytes], seconds: float) -> bool:
     return True
 
 
+def disable_sigpipe(own: socket.socket) -> None:
+    """Windows has no such signal."""
+
+
 def without_sigpipe() -> AbstractContextManager[None]:
-    return nullcontext()  # Windows has no such signal
+    return nullcontext()
 
 
 def _is_readable(fd: int) -> bool:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+import socket
 import struct
 import subprocess
 import sys
 from runpy import run_module
+from unittest.mock import Mock
 
 import pytest
 
@@ -74,3 +76,11 @@ def test_the_layout_of_struct_flock(monkeypatch, platform, layout, type_at):
         request = run_module("klamm.system.posix")["_whole_file"](3)
     fields = struct.unpack_from(layout, request)
     assert fields == tuple(3 if at == type_at else 0 for at in range(len(fields)))
+
+
+@pytest.mark.parametrize(("platform", "options"), [("darwin", [(socket.SOL_SOCKET, 0x1022, 1)]), ("linux", [])])
+def test_sockets_of_macos_get_so_nosigpipe(monkeypatch, platform, options):
+    own = Mock()
+    monkeypatch.setattr(sys, "platform", platform)
+    SYSTEM.prepare_binding(own, False)
+    assert [each.args for each in own.setsockopt.call_args_list if each.args[1] != socket.SO_REUSEADDR] == options
