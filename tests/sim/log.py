@@ -20,6 +20,7 @@ from tests.sim.log_compaction import CompactingWorld
 from tests.sim.log_ledger import Violation
 from tests.sim.log_plants import PLANTS
 from tests.sim.log_world import World
+from tests.sim.sim_callbacks import raising_callbacks
 
 LIVES_PER_SEED = 5
 COMPACTING_EVERY = 4
@@ -35,7 +36,8 @@ def run_seed(seed: int, is_busy: bool = False) -> Counter[str]:
     plain, compacting = (BusyWorld, BusyCompactingWorld) if is_busy else (World, CompactingWorld)
     world = compacting(seed) if seed % COMPACTING_EVERY == 0 else plain(seed)
     try:
-        world.run(LIVES_PER_SEED)
+        with raising_callbacks():
+            world.run(LIVES_PER_SEED)
     except Violation as violation:
         raise Failed(f"seed {seed}, round {world.counts['rounds']}: {violation}") from None
     except Exception as error:

@@ -47,6 +47,7 @@ from klamm.server.replication.coordinator_partition import LocalCoordinatorParti
 from klamm.system.calls import SYSTEM
 from tests.server.replication import replication_lab
 from tests.server.replication.replication_lab import TOPIC, TOPIC_ID, Lab
+from tests.sim.sim_callbacks import raising_callbacks
 
 NOW_MS = 1_790_000_000_000
 OTHER, OTHER_ID = "n" * 200, b"o" * 16
@@ -436,7 +437,7 @@ def run(seeds: range, steps: int = 150) -> Counter:
         totals["fetches declined" if response is None else "fetches served" if response else "fetches waiting"] += 1
         return response
 
-    with mock.patch.multiple(native.c, serve_produce=counted, fetch_small=counted_fetch):
+    with mock.patch.multiple(native.c, serve_produce=counted, fetch_small=counted_fetch), raising_callbacks():
         for seed in seeds:
             try:
                 asyncio.run(_run(seed, steps))

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from klamm.runtime.reply import Reply
 from tests.sim.log import LIVES_PER_SEED, Failed, run_rounds, run_seed
 from tests.sim.log_plants import PLANTS
 from tests.sim.log_world import World
@@ -88,3 +89,14 @@ def test_planted_faults_are_found(plant: str) -> None:
         for seed in range(1, seeds + 1):
             run_seed(seed)
     print(f"{plant}: {found.value}")
+
+
+def test_an_exception_in_the_callback_of_a_reply_fails_the_seed(monkeypatch: pytest.MonkeyPatch) -> None:
+    def flush(world: World, *_: object) -> None:
+        reply: Reply[None] = Reply()
+        reply.then(lambda _: int("a bug"))
+        reply.resolve(None)
+
+    monkeypatch.setattr(World, "_flush", flush)
+    with pytest.raises(Failed, match="a bug"):
+        run_seed(1)
