@@ -125,6 +125,7 @@ class PartitionLog:
         recovery_point: int,
         snapshot_offset: int,
         has_new_files: bool,
+        gap_offset: int | None = None,
     ) -> None:
         """`snapshot_offset` is the newest one with a snapshot file; `has_new_files`: file names may not be synced."""
         self.log_dir = log_dir
@@ -140,7 +141,7 @@ class PartitionLog:
         self.log_start_offset = log_start_offset
         self.log_end_offset = self.next_offset = log_end_offset
         self.high_watermark = self.last_stable_offset = log_start_offset
-        self.gap_offset: int | None = None
+        self.gap_offset = gap_offset
         """Where recovery has found records missing between two unsynced segments. See `take_gap`."""
         self.active_segment = segments.last
         self.active_segment.configure(config)

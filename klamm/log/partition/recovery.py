@@ -102,8 +102,8 @@ def open_log(
         snapshot_offset=found.snapshot_offset,
         # After a crash it is not known whether the name of the directory itself is synced.
         has_new_files=is_new or not is_clean,
+        gap_offset=found.gap_offset,
     )
-    log.gap_offset = found.gap_offset
     log.update_high_watermark(high_watermark)
     log.producers.prune()
     if topic_id is not None:
