@@ -142,3 +142,10 @@ def test_acls_need_an_administrator():
         assert row.items() >= ACL.items()
         rows = call("GET", f"{url}?resource_name=a%26b+", user="admin")[1]["data"]
         assert [row["principal"] for row in rows] == ["User:bob"]
+
+
+def test_acls_need_an_authorizer():
+    with Cluster(rest=True, process=False) as cluster:
+        url = f"{root_of(cluster)}/acls"
+        for status, body in (call("GET", url), call("POST", url, ACL), call("DELETE", f"{url}?{EVERYTHING}")):
+            assert (status, "No Authorizer is configured" in body["message"]) == (400, True)
