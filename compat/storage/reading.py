@@ -84,7 +84,7 @@ def _read_partition(connection: Connection, topic: str, index: int, facts: Readi
     facts[f"{key}: of the highest timestamp"] = connection.offset(topic, index, MAX_TIMESTAMP)
     facts[f"{key}: committed batches"] = committed = _walk(connection, topic, index, start.offset, stable, COMMITTED)[0]
     listed = {one for row in committed if len(row) > 2 for one in row[-1] or ()}
-    facts[f"{key}: {WITH_RECORDS}"] = sorted(one for one in listed if has_records(*one, transactional))
+    facts[f"{key}: {WITH_RECORDS}"] = sorted(one for one in listed if has_records(one[0], one[1], transactional))
     asked = sorted({t + d for t in times for d in (-1, 0, 1) if t + d >= 0})
     for at in chance.sample(asked, min(len(asked), PROBES)):
         facts[f"{key}: by time {at}"] = tuple(connection.offset(topic, index, at, i) for i in (UNCOMMITTED, COMMITTED))
