@@ -7,7 +7,7 @@ request does not name its group, but a FindCoordinator request on the same conne
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.inside import per_engine
@@ -15,6 +15,7 @@ from klamm.kproto import apis
 from klamm.kproto.errors import ProtocolError
 
 if TYPE_CHECKING:
+    from klamm.client.operation import Operation
     from klamm.control.inside import Inside
     from klamm.control.order import Order
     from klamm.kproto.request import RequestContext
@@ -34,8 +35,8 @@ class ConsumerNotes:
     """The notes of one broker, or of the proxy in front of a Kafka broker."""
 
     def __init__(self) -> None:
-        self.topics: dict[str, dict[str, None]] = {}
-        """Group -> all topics to which a member has subscribed."""
+        self.topics: dict[str, dict[str | bytes, None]] = {}
+        """Group -> the names of all topics to which a member has subscribed, and the ids of those assigned to one."""
         self.groups: dict[Hashable, str] = {}
         """Connection -> the last group whose coordinator it has looked up."""
 
@@ -48,11 +49,11 @@ class ConsumerNotes:
             for row in response.results:
                 if not row.error_code:
                     self.topics.pop(row.group_id, None)
-        elif not response.error_code and (names := _subscription(api_key, request)):
+        elif not response.error_code and (topics := _topics_of(api_key, request, response)):
             known = self.topics.get(request.group_id, {})
             _put(self.topics, request.group_id, known)
-            for name in names[:_KEPT_MAX]:
-                _put(known, name, None)
+            for topic in topics[:_KEPT_MAX]:
+                _put(known, topic, None)
 
 
 def _put(entries: dict[Any, Any], key: Hashable, value: object) -> None:
@@ -62,9 +63,11 @@ def _put(entries: dict[Any, Any], key: Hashable, value: object) -> None:
         del entries[next(iter(entries))]
 
 
-def _subscription(api_key: int, request: Any) -> list[str]:
+def _topics_of(api_key: int, request: Any, response: Any) -> Sequence[str | bytes]:
     if api_key != apis.JOIN_GROUP:
-        return list(request.subscribed_topic_names or ())
+        # The coordinator resolves a regular expression, so only the assignment shows the topics that match it.
+        assigned = response.assignment.topic_partitions if response.assignment else ()
+        return [*(request.subscribed_topic_names or ()), *(each.topic_id for each in assigned)]
     from klamm.kproto.consumer_protocol import ConsumerProtocolSubscription
 
     if request.protocol_type == "consumer" and request.protocols:
@@ -117,6 +120,19 @@ def _forget_subscriptions(inside: Inside) -> Work[None]:
 
 
 def former_topics(inside: Inside, group_id: str) -> Work[list[str]]:
-    """Return the topics to which members of a group have subscribed at this broker."""
-    yield
-    return list(consumer_notes(inside).topics.get(group_id, ()))
+    """Return the names of the topics to which members of a group have subscribed at this broker."""
+    topics = list(consumer_notes(inside).topics.get(group_id, ()))
+    names = [each for each in topics if isinstance(each, str)]
+    if topic_ids := [each for each in topics if not isinstance(each, str)]:
+        names += yield from inside.run(_topic_names(topic_ids))
+    return names
+
+
+def _topic_names(topic_ids: list[bytes]) -> Operation[list[str]]:
+    """Look up topics by id, and leave out those that have been deleted."""
+    from klamm.client.operation import ANY_BROKER, Send
+    from klamm.kproto.messages.metadata import MetadataRequest
+
+    rows = [MetadataRequest.MetadataRequestTopic(topic_id=each, name=None) for each in topic_ids]
+    response = yield Send(ANY_BROKER, MetadataRequest(topics=rows, allow_auto_topic_creation=False))
+    return [row.name for row in response.topics if row.name]

@@ -247,3 +247,15 @@ def test_a_wait_ends_with_its_cluster(cluster):
     cluster.stop()
     thread.join(30)
     assert len(errors) == 1
+
+
+def test_a_lag_includes_the_topics_of_a_regex_subscription_after_its_member_has_left(cluster):
+    cluster.create_topic("t2")
+    config = {**cluster.client_config, "group.id": "g", "group.protocol": "consumer", "enable.auto.commit": False}
+    with contextlib.closing(Consumer(config)) as consumer:
+        consumer.subscribe(["^t.*"])
+        wait_until(lambda: consumer.poll(0.01) is None and len(consumer.assignment()) == 3)
+        consumer.commit(offsets=[TopicPartition("t", 0, 0)], asynchronous=False)
+    cluster.wait(group="g", members=0)
+    produce(cluster, "t2", b"unread")
+    assert "a lag of 1, in t2-0" in str(timed_out(cluster, group="g", lag=0))
