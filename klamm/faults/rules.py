@@ -299,7 +299,7 @@ def checked_rule(settings: Mapping[str, Any]) -> Rule:
     for key, lowest in (("nth", 1), ("version", 0), ("connection", 0), ("node", 0), ("partition", 0)):
         if (numbers := _ranges(settings, key)) is not None and not numbers.reaches(lowest):
             raise RuleError(f"{key} must have a number from {lowest} on, not {settings[key]!r}")
-    if reason := never_matches(rule):
+    if not rule.is_optional and (reason := never_matches(rule)):
         raise RuleError(f"the rule can never match: {reason}")
     return rule
 

@@ -262,10 +262,11 @@ def test_invalid_rules(shared, keys, cause):
     ],
     ids=str,
 )
-def test_a_rule_that_can_never_match_is_refused(cluster, keys, reason):
+def test_a_rule_that_can_never_match_is_refused_unless_optional(cluster, keys, reason):
     with pytest.raises(ControlError, match=reason) as refused:
         cluster.fault("hold", **keys)
     assert refused.value.status == 400
+    assert cluster.fault("hold", optional=True, **keys).hits == 0
 
 
 @pytest.mark.parametrize(
@@ -283,7 +284,8 @@ def test_a_rule_that_can_never_match_is_refused(cluster, keys, reason):
     ids=str,
 )
 def test_a_rule_that_some_request_matches_is_accepted(cluster, keys):
-    assert cluster.fault("hold", optional=True, **keys).hits == 0
+    rule = cluster.control("fault", do="hold", **keys)  # without a handle, which would fail the test for no hits
+    cluster.clear(rule["id"])
 
 
 @pytest.mark.parametrize(("whole", "stored"), [(False, 1), (True, 0)])
