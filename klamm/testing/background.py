@@ -35,6 +35,8 @@ if TYPE_CHECKING:
 _real_lock: Final = threading.Lock
 TIMEOUT_S: Final = 30.0
 _KAFKA_TIMEOUT_S: Final = 60.0
+_RUN_TO_THE_END: Final = frozenset({"reset", "restore", "advance", "compact", "node", "fault", "clear"})
+"""The controls that a cancellation does not interrupt: they change the cluster in several steps."""
 _QUICK: Final[Mapping[str, str]] = {
     # Kafka's timeouts of seconds are for networks; these nodes share a machine.
     "controller.quorum.election.timeout.ms": "60",
@@ -70,7 +72,6 @@ class Background:
     ) -> None:
         """Return when all nodes serve. Raises ClusterError. From the call of `on_begin` on, it can be stopped."""
         self._spec, self._as_processes, self._kafka = spec, as_processes, kafka
-        self._timeout_s = TIMEOUT_S if kafka is None else _KAFKA_TIMEOUT_S
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stopping, self._is_stopped = asyncio.Event(), False
         self._is_settled = threading.Event()
@@ -89,6 +90,10 @@ class Background:
             self._thread.join()
             raise _not_started("the cluster", self._error, self._timeout_s) from self._error
         self.preset, self.control_url = self._runner.preset, self._runner.control_url
+
+    @property
+    def _timeout_s(self) -> float:
+        return TIMEOUT_S if self._kafka is None else _KAFKA_TIMEOUT_S
 
     def _await_start(self) -> bool:
         return self._is_settled.wait(None if self._kafka else TIMEOUT_S)  # the download of Kafka can take long
@@ -133,8 +138,7 @@ class Background:
         """Raises ControlError."""
         from klamm.control.table import call
 
-        # A rule that is half added or removed would have no handle that could clear it.
-        return self._call(call(self._controlled, name, arguments), is_cancellable=name not in ("fault", "clear"))
+        return self._call(call(self._controlled, name, arguments), is_cancellable=name not in _RUN_TO_THE_END)
 
     @property
     def _controlled(self) -> Controlled:

@@ -169,7 +169,10 @@ class Controls(ABC):
 
 
 class AsyncControls:
-    """Each control of a cluster as a coroutine, with the same arguments. Cancelling the task ends the control."""
+    """Each control of a cluster as a coroutine, with the same arguments.
+
+    Cancelling the task ends a wait. A control that changes the cluster in several steps, such as `reset`, goes on.
+    """
 
     def __init__(self, controls: Controls) -> None:
         self.reset, self.wait = _awaitable(controls.reset), _awaitable(controls.wait)

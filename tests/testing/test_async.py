@@ -1,4 +1,4 @@
-"""Cancelling the task of an async call ends that call, and leaves nothing running."""
+"""Cancelling the task of an async call leaves nothing running, and nothing half done."""
 
 import asyncio
 import contextlib
@@ -7,8 +7,10 @@ import threading
 import pytest
 
 from compat.harness.waiting import wait_until
+from klamm.control.reset import abort_transactions
 from klamm.testing import Cluster, ClusterError
 from klamm.testing.background import Background
+from klamm.testing.threads import Cancellation
 
 
 @pytest.mark.parametrize("has_host", [False, True])
@@ -45,3 +47,16 @@ def test_a_cancelled_start_stops_the_cluster(monkeypatch):
     asyncio.run(cancel_the_start())
     with pytest.raises(ClusterError, match="not running"):
         cluster.topics()
+
+
+def test_a_cancelled_reset_is_not_left_half_done(monkeypatch):
+    async def cancel_then_abort(order):
+        cancellation.cancel()
+        await asyncio.sleep(0)
+        await abort_transactions(order)
+
+    cancellation = Cancellation()
+    monkeypatch.setattr("klamm.control.reset.abort_transactions", cancel_then_abort)
+    with Cluster(topics=["declared"], process=False) as cluster:
+        cluster.create_topic("other")
+        assert cancellation.run(cluster.reset)["deleted"]["topics"] == ["declared", "other"]
