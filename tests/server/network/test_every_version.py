@@ -89,7 +89,7 @@ def test_it_is_answered(
     request = route.request() if make == "default" else sample(route.request, version)
     if key == PRODUCE:
         request.acks = 1  # type: ignore[attr-defined]
-    with caplog.at_level(logging.WARNING), WireClient(servers, timeout_s=10) as client:
+    with caplog.at_level(logging.WARNING, "klamm"), WireClient(servers, timeout_s=10) as client:
         correlation_id = client.send(request, version)
         try:
             client.receive(route.response, version, correlation_id)
@@ -112,7 +112,7 @@ def test_cut_and_garbled_bodies(
         request.acks = 1  # type: ignore[attr-defined]
     header = RequestHeader(request_api_key=key, request_api_version=version, correlation_id=1, client_id="x")
     head, body = header.encode(api.request_header_version(version)), request.encode(version)
-    with caplog.at_level(logging.WARNING):
+    with caplog.at_level(logging.WARNING, "klamm"):
         for cut in range(0, len(body), max(1, len(body) // 12)):
             for garbled in (body[:cut], body[:cut] + b"\xff" * 6 + body[cut + 6 :], body[:cut] + b"\x7f" + body[cut:]):
                 frame = head + garbled
