@@ -72,7 +72,7 @@ def check(releases: Sequence[str], folder: Path, *, runs_all: bool, jobs: int) -
     slow = [Excepted("", test) for test in tomllib.loads(text).get("slow", ())]
     for release in releases:
         trees.extract(release, folder / release)
-    current, soak = _fingerprints(ROOT, examples.test_modules(ROOT, with_options=False))
+    current, soak = _fingerprints(ROOT, examples.test_modules(ROOT, is_current=True))
     covered = {fingerprint for node_id, fingerprint in current.items() if node_id not in soak}
     verdicts = []
     for release in releases:

@@ -66,18 +66,21 @@ def test_options(words):
 """
 
 
-def test_modules(root: Path, *, with_options: bool = True) -> dict[str, str]:
-    """Return the source of a test module for each page that has examples, by its path below `root`."""
+def test_modules(root: Path, *, is_current: bool = False) -> dict[str, str]:
+    """Return the source of a test module for each page that has examples, by its path below `root`.
+
+    With `is_current`, include only what `programs/test_pages.py` runs in CI: the fenced blocks.
+    """
     modules = {}
     for page in pages_of(root):
-        text, tests = page.read_text("utf-8"), ""
+        text, tests = "" if is_current else page.read_text("utf-8"), ""
         if script := blocks(page, "sh") or _indented_script(page.name, text):
             tests += _COMMANDS.format(script=script)
         if source := blocks(page, "python") or _indented_python(text):
             if "run_my_service(" in source:
                 source = _READERS_CODE + source
             tests += _PYTHON.format(source=source, runner="pytest" if "def test_" in source else "python")
-        if with_options and (commands := _command_lines(text)):
+        if commands := _command_lines(text):
             tests += _OPTIONS.format(commands=commands)
         if tests:
             name = re.sub(r"\W", "_", str(page.relative_to(root).with_suffix("")))

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.features.earlier_releases import trees
+from compat.features.earlier_releases import examples, trees
 from compat.features.earlier_releases.__main__ import main
 from compat.features.earlier_releases.fingerprints import Tree
 from compat.features.earlier_releases.verdict import UNCHANGED, Excepted, judge, read_exceptions
@@ -84,3 +84,11 @@ def test_only_internal_imports_are_adapted() -> None:
     assert getattr(names["SystemClock"], "__module__", "").startswith("klamm.runtime")
     with pytest.raises(AttributeError, match=r"klamm\.seams\.NoSuchName no longer exists"):
         exec("NoSuchName()", names)
+
+
+def test_a_current_page_covers_only_the_examples_that_ci_runs(tmp_path: Path) -> None:
+    (tmp_path / "docs").mkdir()
+    (tmp_path / "README.md").write_text("Indented:\n\n    klamm topics list\n\nAnd:\n\n    from a import b\n", "utf-8")
+    (tmp_path / "docs/page.md").write_text("```sh\nklamm topics list\n```\n", "utf-8")
+    assert len(examples.test_modules(tmp_path)) == 2
+    assert list(examples.test_modules(tmp_path, is_current=True)) == ["examples/test_docs_page.py"]
