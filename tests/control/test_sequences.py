@@ -2,9 +2,10 @@
 
 import asyncio
 import pkgutil
-import threading
 
 import pytest
+
+from klamm.testing import ControlError
 
 OUT_OF_ORDER = "OUT_OF_ORDER_SEQUENCE_NUMBER"
 
@@ -92,25 +93,26 @@ def test_a_first_batch_that_was_overtaken_is_not_acknowledged(cluster, world):
 @pytest.mark.parametrize(
     ("control", "step"), [("reset", "sequences.carry_over"), ("restore", "remedies.continue_metadata")]
 )
-async def test_a_control_that_is_cancelled_half_way_still_carries_them_over(cluster, world, control, step, monkeypatch):
+def test_a_control_that_times_out_half_way_still_carries_them_over(cluster, world, control, step, monkeypatch):
     world.create_topic()
     arguments = cluster.snapshot() if control == "restore" else {}
     send(world, 0, 1)
-    usual, is_half_way = pkgutil.resolve_name(f"klamm.control.{step}"), threading.Event()
+    usual, timeouts, usual_timeout = pkgutil.resolve_name(f"klamm.control.{step}"), [], asyncio.timeout
 
-    async def after_the_cancellation(*given):
-        is_half_way.set()
-        while not any(task.cancelling() for task in asyncio.all_tasks()):
-            await asyncio.sleep(0.001)
+    def noted_timeout(delay):
+        timeouts.append(usual_timeout(delay))
+        return timeouts[-1]
+
+    async def after_the_timeout(*given):
+        timeouts[0].reschedule(0)
+        while not timeouts[0].expired():
+            await asyncio.sleep(0)
         await usual(*given)
 
-    with monkeypatch.context() as patch:
-        patch.setattr(f"klamm.control.{step}", after_the_cancellation)
-        running = asyncio.ensure_future(cluster.aio.control(control, **arguments))
-        await asyncio.to_thread(is_half_way.wait, 30)
-        running.cancel()
-        await asyncio.wait([running])
-    cluster.snapshot()  # it waits for the cancelled control
+    with monkeypatch.context() as patch, pytest.raises(ControlError, match="it has replaced the state"):
+        patch.setattr(asyncio, "timeout", noted_timeout)
+        patch.setattr(f"klamm.control.{step}", after_the_timeout)
+        cluster.control(control, **arguments)
     world.reconnect()
     if world.name not in cluster.topics():
         world.create_topic()

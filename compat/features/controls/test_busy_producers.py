@@ -21,10 +21,8 @@ from compat.harness import kafka_jars
 from compat.harness.waiting import wait_until
 from klamm.testing import Cluster
 
-pytestmark = [pytest.mark.needs("java", "javac", "mvn"), pytest.mark.timeout(3600)]
-
 ROUNDS = int(os.environ.get("KLAMM_RESETS", "100"))
-KINDS = [(library, kind) for library in (*busy_producer.LIBRARIES, "java") for kind in ("idempotent", "transactional")]
+KINDS = [(library, kind) for library in ("java", *busy_producer.LIBRARIES) for kind in ("idempotent", "transactional")]
 ERROR = {"api": "Produce", "error": "NOT_ENOUGH_REPLICAS", "times": 1}
 CONFIG = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
 
@@ -45,8 +43,7 @@ class BusyProducer:
             options = ["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
             command = ["java", *options, "-cp", kafka_jars.classpath(kafka_jars.KAFKA, classes), "BusyProducer"]
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL}
-        # Eight busy processes would starve the brokers, which then miss their heartbeats.
-        self.process = subprocess.Popen(["nice", *command, servers, self.topic, kind], text=True, **pipes)
+        self.process = subprocess.Popen([*command, servers, self.topic, kind], text=True, **pipes)
         self._reader = threading.Thread(target=self._read)
         self._reader.start()
 
@@ -105,16 +102,17 @@ def stopped(producers):
         producer.await_acks(continued_us)
 
 
-def run_rounds(control, brokers, rounds):
-    topics = {f"{library}-{kind}": busy_producer.PARTITIONS for library, kind in KINDS}
+def run_rounds(control, brokers, rounds, kinds=KINDS):
+    topics = {f"{library}-{kind}": busy_producer.PARTITIONS for library, kind in kinds}
     # A reset brings back the rules of the startup, so the error strikes the very first batch after it.
     rules = [",".join(f"{k}={v}" for k, v in {"do": "error", "topic": topic, **ERROR}.items()) for topic in topics]
     with ExitStack() as stack:
         cluster = Cluster(brokers=brokers, topics=topics, config=CONFIG, faults=rules if control == "reset" else [])
         stack.enter_context(cluster)
-        producers = [stack.enter_context(closing(BusyProducer(*each, cluster.bootstrap_servers))) for each in KINDS]
-        for producer in producers:
-            producer.await_acks(0)
+        producers = []
+        for each in kinds:
+            producers.append(stack.enter_context(closing(BusyProducer(*each, cluster.bootstrap_servers))))
+            producers[-1].await_acks(0)
         snapshot, checked = cluster.snapshot(timeout=60), 0
         for _ in range(rounds):
             if control == "reset":
@@ -141,10 +139,12 @@ def run_rounds(control, brokers, rounds):
 
 @pytest.mark.parametrize("control", ["reset", "restore"])
 def test_a_few_rounds(control):
-    run_rounds(control, 1, 3)
+    run_rounds(control, 1, 3, [("librdkafka", "idempotent"), ("aiokafka", "idempotent"), ("aiokafka", "transactional")])
 
 
 @pytest.mark.soak
+@pytest.mark.needs("java", "javac", "mvn")
+@pytest.mark.timeout(3600)
 @pytest.mark.parametrize("brokers", [1, 3])
 @pytest.mark.parametrize("control", ["reset", "restore"])
 def test_many_rounds(control, brokers):
