@@ -215,7 +215,7 @@ class _Watcher:
         self._faults: list[Fault] = []
         """The rules of the current test that have not been checked yet."""
         self._added: list[Fault] = []
-        """All rules of the current test."""
+        """The rules to remove after the current test."""
         self._failures: list[str] = []
         self._wider_fixtures = 0
         """How many are being set up. Their rules are for several tests."""
@@ -265,7 +265,7 @@ class _Watcher:
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
-        """Remove the rules of a test, however it has ended, so that they cannot strike the next one."""
+        """Remove the rules of a test that has failed or was skipped, so that they cannot strike the next one."""
         yield
         while self._added:
             _clear(self._added.pop())
@@ -292,6 +292,7 @@ class _Watcher:
             self._failures.append(f"the marker klamm has no effect on this test: {_USE_OWN}")
         if self._failures:
             pytest.fail("\n".join(self._failures), False)
+        self._added = []  # a test that has passed may leave a rule for later tests
 
     def reports(self) -> str:
         """What the clusters have seen during the current test."""

@@ -211,8 +211,8 @@ def test_rule(klamm_module_cluster, beat, end):
     klamm_module_cluster.fault("error", times=0, api="Heartbeat", error="FENCED_INSTANCE_ID")
     assert end("before the rule has applied") if end else beat(klamm_module_cluster) == errors.FENCED_INSTANCE_ID
 
-def test_no_rule_is_left(klamm_module_cluster):
-    assert klamm_module_cluster.clear()["rules"] == []
+def test_only_the_rule_of_the_test_that_passed_is_left(klamm_module_cluster):
+    assert [rule["id"] for rule in klamm_module_cluster.clear()["rules"]] == [3]
 
 def test_keep(klamm_module_cluster, capsys):
     from klamm.cli.main import main
