@@ -17,6 +17,7 @@ from klamm.log.dirs import deleted_partitions, future_log
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import Disk, RealDisk
+from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.log_dir import LogDirError
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import partition_log
@@ -229,6 +230,56 @@ def test_retention_of_many_segments_comes_in_steps(lab: Any) -> None:
     dirs.check_retention(lab.clock.time_ms())
     lab.clock.advance(0)
     assert (len(log.segments), log.log_start_offset) == (1, 100)
+
+
+def expired_log(lab: Any) -> tuple[LogDirs, Any, DeferredIo]:
+    """Return a log with three synced records that have expired, and the flusher, which has no job yet."""
+    lab.flusher = flusher = DeferredIo()
+    dirs = lab.started()
+    log = dirs.create("t", 0, ID, LogConfig({"retention.ms": 1000}))
+    lab.append(log, lab.batch(3))
+    log.flush()
+    flusher.run_all()
+    lab.clock.now_ms += 2000
+    return dirs, log, flusher
+
+
+@pytest.mark.parametrize("has_rolled", [False, True])
+def test_a_power_cut_after_retention_keeps_the_end_offset(lab: Any, has_rolled: bool) -> None:
+    """A file system may keep the removal of the old segment and lose the name of the new one."""
+    ends = set()
+    for seed in range(40):
+        lab.disk = FaultyDisk(seed, is_ordered=False)
+        dirs, log, _ = expired_log(lab)
+        if has_rolled:
+            log.roll()
+        dirs.check_retention(lab.clock.time_ms())
+        assert log.log_start_offset == 3
+        lab.disk.power_cut()
+        ends.add(lab.open().log_end_offset)
+    assert ends == {3}
+
+
+def test_retention_deletes_files_when_the_next_segment_is_synced(lab: Any) -> None:
+    dirs, log, flusher = expired_log(lab)
+    path = log.active_segment.path
+    dirs.check_retention(lab.clock.time_ms())
+    done = dirs.rounds_done()
+    lab.clock.advance(0)
+    assert log.log_start_offset == 3 and lab.disk.exists(path) and not done.is_resolved
+    flusher.run_all()
+    lab.clock.advance(0)
+    assert log.size_bytes == 0 and not lab.disk.exists(path) and done.is_resolved
+
+
+def test_retention_that_waits_for_a_sync_spares_a_new_partition_of_that_name(lab: Any) -> None:
+    dirs, _, flusher = expired_log(lab)
+    dirs.check_retention(lab.clock.time_ms())
+    dirs.delete("t", 0)
+    fresh = dirs.create("t", 0, OTHER, LogConfig())
+    flusher.run_all()
+    lab.clock.advance(0)
+    assert lab.disk.exists(fresh.active_segment.path) and not fresh.is_offline
 
 
 def test_create(lab: Any) -> None:

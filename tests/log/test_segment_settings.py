@@ -82,6 +82,8 @@ def test_a_segment_that_is_deleted_before_its_indexes_are_written_leaves_none(la
     log = lab.open({"segment.bytes": 300, "retention.bytes": 0, "index.interval.bytes": 0})
     for _ in range(4):
         lab.append(log, lab.batch(2, size=60))
+    log.roll()
+    log.flushing.name_synced(log.next_offset)  # otherwise the deletion waits for the jobs that write the indexes
     assert log.delete_old_segments(0) == 4
     lab.flusher.run_all()
     names = lab.disk.list_directory(log.directory)

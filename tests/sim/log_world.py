@@ -485,11 +485,14 @@ class World:
 
     def _check_size(self, log: PartitionLog, ledger: Ledger) -> None:
         """Retention by size was just enforced, also if jobs other than a truncation are running."""
-        limit, first = log.config.retention_bytes, log.segments[0]
-        if limit < 0 or len(log.segments) < 2 or log.log_dir.failure is not None or log.truncation.cuts:
+        limit = log.config.retention_bytes
+        # Segments below the log start offset may stay only while the name of a later one is not synced.
+        kept = log.segments.from_offset(log.log_start_offset) if log.is_deletion_waiting else list(log.segments)
+        if limit < 0 or len(kept) < 2 or log.log_dir.failure is not None or log.truncation.cuts:
             return
-        if log.segments[1].base_offset <= log.high_watermark and log.size_bytes - first.size >= limit:
-            ledger.fail(f"{log.size_bytes} bytes are kept, retention.bytes is {limit}")
+        size = sum(segment.size for segment in kept)
+        if kept[1].base_offset <= log.high_watermark and size - kept[0].size >= limit:
+            ledger.fail(f"{size} bytes are kept, retention.bytes is {limit}")
         self.counts["retention by size"] += 1
 
     def _roll(self, log: PartitionLog) -> None:

@@ -129,6 +129,8 @@ class LogDirs(Directories):
         """Both kinds of logs, by directory."""
         self._deleted = DeletedPartitions(self.directories)
         self._rounds = Lane(runtime.steps)
+        self._deletions = Lane(runtime.steps)
+        """Retention that waits for a sync. It has its own lane, so that a slow disk does not delay the rounds."""
         self._running_rounds: set[str] = set()
         self.metadata_log: PartitionLog | None = None
         self._obsolete: set[str] = set()
@@ -480,15 +482,30 @@ class LogDirs(Directories):
         """Every `log.retention.check.interval.ms` (5 min): delete old segments of all logs that the cleaner leaves."""
 
         def work(log: PartitionLog) -> bool:
-            if self.cleaner is not None and self.cleaner.does_retention_of(log):
-                return False
-            try:
-                return log.delete_old_segments(now_ms) > 0
-            except KafkaError as error:
-                _logger.warning("%s-%d: %s", log.topic, log.partition, error.message)
-                return False
+            if self._delete_segments(log, partial(log.delete_old_segments, now_ms)):
+                return True
+            if log.is_deletion_waiting:
+                self._deletions.do(self._delete_after_sync(log))
+            return False
 
         self._begin_round("retention", work)
+
+    def _delete_segments(self, log: PartitionLog, delete: Callable[[], int]) -> bool:
+        """Call `delete` unless the cleaner is responsible for the log. Returns whether it deleted any segment."""
+        if self.cleaner is not None and self.cleaner.does_retention_of(log):
+            return False
+        try:
+            return delete() > 0
+        except KafkaError as error:
+            _logger.warning("%s-%d: %s", log.topic, log.partition, error.message)
+            return False
+
+    def _delete_after_sync(self, log: PartitionLog) -> Iterator[Reply[None] | None]:
+        # A file in use can delay the jobs for any time. The next retention check deletes the segments then.
+        if self._is_served(log) and log.is_deletion_waiting and log.jobs.waiting is None:
+            yield log.jobs.finished()
+        while self._is_served(log) and self._delete_segments(log, log.delete_segments_below_start):
+            yield None
 
     def set_producer_id_expiration(self, expiration_ms: int) -> None:
         """`producer.id.expiration.ms`, also for the producers in snapshots."""
@@ -510,7 +527,9 @@ class LogDirs(Directories):
 
     def rounds_done(self) -> Reply[None]:
         """Resolves when the periodic work that has begun is done."""
-        return self._rounds.drained()
+        done: Reply[None] = Reply()
+        self._rounds.drained().then(lambda _: self._deletions.drained().then(done.resolve))
+        return done
 
     def flush_due(self, now_ms: int) -> None:
         """Every `log.flush.scheduler.interval.ms` (by default never), for `flush.ms`."""
@@ -569,6 +588,7 @@ class LogDirs(Directories):
         If `load` has not finished, a clean directory stays clean, as nothing in it has changed.
         """
         self._rounds.close()
+        self._deletions.close()
         if self.cleaner is not None:
             self.cleaner.close()
         self.writer.close()
@@ -617,6 +637,7 @@ class LogDirs(Directories):
     def release(self) -> None:
         """Release the directories without closing anything, like a killed process."""
         self._rounds.close()
+        self._deletions.close()
         if self.cleaner is not None:
             self.cleaner.close()
         for directory in self.directories:

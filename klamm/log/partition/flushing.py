@@ -31,6 +31,7 @@ class Flushing:
         "last_flush_ms",
         "required_offset",
         "synced_offset",
+        "unsynced_names",
         "waiters",
     )
 
@@ -47,6 +48,8 @@ class Flushing:
         self.is_running = False
         self.has_new_files = has_new_files
         """Whether the directory has file names that are not synced."""
+        self.unsynced_names: list[int] = []
+        """Base offsets of the rolled segments whose file names may not survive a power cut yet, the oldest first."""
         self._sealing: list[int] = []
         """Base offsets of the sealed segments whose indexes are not written yet."""
         self.waiters: list[tuple[int, Reply[None]]] = []
@@ -115,11 +118,20 @@ class Flushing:
         """The indexes of the oldest sealed segment are written and synced."""
         self._sealing.pop(0)
 
+    def segment_created(self, base_offset: int) -> None:
+        """Note that a roll has created a segment, whose name is not synced until `name_synced`."""
+        self.unsynced_names.append(base_offset)
+
+    def name_synced(self, base_offset: int) -> None:
+        """Note that the directory was synced after the segment at `base_offset` was created."""
+        self.unsynced_names = [offset for offset in self.unsynced_names if offset > base_offset]
+
     def truncated(self, end_offset: int) -> None:
         """The log ends at `end_offset` now."""
         self.synced_offset = min(self.synced_offset, end_offset)
         self.required_offset = min(self.required_offset, end_offset)
         self.waiters = [(min(offset, end_offset), reply) for offset, reply in self.waiters]
+        self.unsynced_names = [offset for offset in self.unsynced_names if offset < end_offset]
         self.has_new_files = True  # removed snapshots must not reappear once the log has other records
 
 

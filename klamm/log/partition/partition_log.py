@@ -649,6 +649,7 @@ class PartitionLog:
         self.active_segment = segment
         segment.configure(config)
         self.flushing.has_new_files = True
+        self.flushing.segment_created(base_offset)
         self.take_snapshot(base_offset)
         self.flush()
         return segment
@@ -667,13 +668,15 @@ class PartitionLog:
     def take_snapshot(self, offset: int) -> None:
         """Write the producers' state at `offset`, that of the next batch, on the flusher.
 
-        Each segment begins with such a snapshot, from which recovery continues.
+        Each segment begins with such a snapshot, from which recovery continues. Writing it syncs the directory, and so
+        the name of the segment.
         """
         disk, entries = self.log_dir.disk, list(self.producers.producers.values())
         path = self._snapshot_path(offset)
         self._snapshot_offset = offset
         self.jobs.submit_until_done(
             lambda: disk.write_atomic(path, producer_snapshot.encode(entries)),
+            partial(self.flushing.name_synced, offset),
             # A truncation below removes the snapshot, and other records follow there.
             is_needed=lambda: offset <= self.next_offset,
         )
@@ -725,10 +728,10 @@ class PartitionLog:
 
         Call it again until it returns 0: it deletes a limited number at once, as a log may have thousands. If
         `cleanup.policy` is not `delete`, only segments below the log start offset are deleted, and never the active
-        one. Raises KafkaError: KAFKA_STORAGE_ERROR.
+        one. Some files may have to stay for now: see `is_deletion_waiting`. Raises KafkaError: KAFKA_STORAGE_ERROR.
         """
         config = self.config
-        deleted = self._delete_while(lambda s, end: end <= self.log_start_offset and s is not self.active_segment)
+        deleted = self.delete_segments_below_start()
         if config.is_delete and config.retention_bytes >= 0:
             excess_bytes = self.size_bytes - config.retention_bytes
 
@@ -741,6 +744,20 @@ class PartitionLog:
         if config.is_delete and config.retention_ms >= 0:
             deleted += self._delete_while(lambda segment, _: self.age_ms(segment, now_ms) > config.retention_ms)
         return deleted
+
+    def delete_segments_below_start(self) -> int:
+        """Do the part of `delete_old_segments` that does not depend on the retention settings."""
+        return self._delete_while(lambda s, end: end <= self.log_start_offset and s is not self.active_segment)
+
+    @property
+    def is_deletion_waiting(self) -> bool:
+        """Whether a segment below the log start offset must stay until a job has synced the next segment's name.
+
+        Without records, only a segment's name shows where the log ends. A file system that reorders changes of names
+        could keep the deletion in a power cut and lose the new segment, and the log would restart at offset 0.
+        """
+        names = self.flushing.unsynced_names
+        return bool(names) and names[0] <= self.log_start_offset
 
     def _delete_while(self, is_old: Callable[[LogSegment, int], bool]) -> int:
         """Delete segments from the start of the log while `is_old(segment, its end offset)`.
@@ -767,6 +784,10 @@ class PartitionLog:
         # Under load there is always a pending write. It is above the high watermark, so not in these segments.
         if len(old) == len(segments):
             self.roll()
+        start_offset, names = self.segments[len(old)].base_offset, self.flushing.unsynced_names
+        if names and names[0] <= start_offset:
+            self.increment_log_start_offset(start_offset)  # readers need not wait: see `is_deletion_waiting`
+            old = [segment for index, segment in enumerate(old) if self.segments[index + 1].base_offset < names[0]]
         return self._delete(old)
 
     def _delete(self, old: list[LogSegment]) -> int:
