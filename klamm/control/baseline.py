@@ -19,6 +19,9 @@ if TYPE_CHECKING:
 Kept = Literal["users", "acls", "quotas", "settings"]
 """What a reset can leave as it is. Delegation tokens belong to the users, and feature levels to the settings."""
 
+Keep = Collection[Literal[Kept, "all"]]
+"""The argument `keep` of a reset."""
+
 _PARTS: Final[Mapping[Kept, tuple[str, ...]]] = {
     "users": ("scram_credentials", "delegation_tokens"),
     "acls": ("acls",),
@@ -27,6 +30,10 @@ _PARTS: Final[Mapping[Kept, tuple[str, ...]]] = {
 }
 """The fields of the metadata image that each kind has."""
 _RECORDS_PER_BATCH = 1000
+
+
+def kept_kinds(keep: Keep) -> list[Kept]:
+    return [kind for kind in _PARTS if kind in keep or "all" in keep]
 
 
 class Baseline:

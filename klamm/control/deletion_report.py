@@ -14,14 +14,19 @@ log = logging.getLogger(__name__)
 _NAMES_MAX: Final = 10
 
 
-def report_deletion(order: Order, control: str, besides: str = "", **deleted: Collection[str]) -> dict[str, Any]:
+def report_deletion(
+    order: Order, control: str, besides: str = "", *, aborted: Collection[str] = (), **deleted: Collection[str]
+) -> dict[str, Any]:
     """Log what a control has deleted, and return it as a result. `deleted` has names by kind, such as `topics`.
 
+    `aborted` has the transactional ids of aborted transactions.
     An example of the text: "reset of cluster q1Sh has deleted 2 topics (orders, refunds) and 0 groups".
     """
     names = {kind: sorted(each) for kind, each in deleted.items()}
     parts = [_counted(kind, each) for kind, each in names.items()] + [besides] * bool(besides)
     text = f"{control} of cluster {order.cluster.cluster_id} has deleted {' and '.join(parts)}"
+    if aborted:
+        text += f", and has aborted {_counted('transactions', sorted(aborted))}, which fences the producers"
     log.info("%s", text)
     return {"cluster_id": order.cluster.cluster_id, "deleted": names, "text": text}
 

@@ -112,8 +112,10 @@ def explanations(lags: Mapping[TopicPartition, Lag]) -> list[str]:
     """Return the reasons, other than a slow consumer, why these lags may never reach zero."""
     behind = {one: lag for one, lag in lags.items() if lag.total}
     reasons = {
-        "there is no committed offset in {}, so all records there count. A consumer that starts at latest commits one "
-        "only after it has read a record in that partition": [one for one, lag in behind.items() if lag.offset is None],
+        "there is no committed offset in {}, so all records there count. The consumer may not commit at all; one that "
+        "starts at latest commits only after it has read a record in that partition": [
+            one for one, lag in behind.items() if lag.offset is None
+        ],
         "the committed offset is beyond the end of {}, so all records there count": [
             one for one, lag in behind.items() if lag.offset is not None and lag.offset > lag.log_end
         ],

@@ -38,9 +38,14 @@ async def drain_transactions(order: Order, limit_ms: float, max_age_ms: float) -
     await order.until(attempt)
 
 
-async def abort_transactions(order: Order) -> None:
-    """Abort the open transactions, which fences their producers, and wait until all transactions have ended."""
+async def abort_transactions(order: Order) -> set[str]:
+    """Abort the open transactions, which fences their producers, and wait until all transactions have ended.
+
+    Returns the transactional ids of the aborted ones.
+    """
+    aborted = {name for ages_ms in await order.cluster.on_running(_pause_transactions) for name in ages_ms}
     await order.until(lambda: order.on_brokers(_abort_transactions))
+    return aborted
 
 
 # -- inside a broker --

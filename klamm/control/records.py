@@ -46,7 +46,9 @@ def schemas_of(inside: Inside) -> Schemas:
     from klamm.schemas.lookup import Schemas
 
     if "registry" not in inside.services:
-        raise ControlError(CONFLICT, "decode needs the Schema Registry: start the cluster with --registry")
+        raise ControlError(
+            CONFLICT, "decode needs the Schema Registry: start the cluster with --registry, or registry=True"
+        )
     return Schemas(inside.services["registry"].respond, inside.broker.runtime)
 
 

@@ -228,7 +228,10 @@ class FormerMembers:
                 deadlines_ms[member] = min(deadlines_ms[member], now_ms + _JOIN_MS)
             for group_id, member_id in missing:
                 if now_ms < deadlines_ms[group_id, member_id]:
-                    raise NotYet(f"member {member_id} of group {group_id} has not joined again since the restore")
+                    raise NotYet(
+                        f"member {member_id} of group {group_id} has not joined again since the restore. "
+                        "The data is restored, but that member may skip or repeat records: call restore again"
+                    )
             return len(deadlines_ms) - len(self._unaware.intersection(missing))
 
         return await order.until(check)

@@ -7,13 +7,12 @@ The internal topics stay, so that clients keep their coordinators.
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from klamm.client import groups, topics
 from klamm.control import sequences
-from klamm.control.baseline import Baseline, Kept, restore_metadata
+from klamm.control.baseline import Baseline, Keep, kept_kinds, restore_metadata
 from klamm.control.deletion_report import report_deletion
 from klamm.control.errors import CONFLICT, ControlError, NotYet
 from klamm.control.groups import commit, group_of, remove_members
@@ -31,8 +30,10 @@ from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import Work
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
+_HOW_TO_GO_ON: Final = "The data is deleted, but that member may read new records twice: call reset again"
 
-async def reset(order: Order, *, keep: Collection[Kept] = ()) -> dict[str, Any]:
+
+async def reset(order: Order, *, keep: Keep = ()) -> dict[str, Any]:
     await order.require_all_brokers(includes_stopped=True)
     await order.on_brokers(_check_deletable)
     cluster, seed = order.cluster, order.cluster.seed or Seed()
@@ -43,9 +44,9 @@ async def reset(order: Order, *, keep: Collection[Kept] = ()) -> dict[str, Any]:
         for forget in list(cluster.on_reset.values()):
             await forget(order)
         await order.settle()
-        await restore_metadata(order, cluster.kept(Baseline), keep)
+        await restore_metadata(order, cluster.kept(Baseline), kept_kinds(keep))
         await order.settle()
-        await abort_transactions(order)
+        aborted = await abort_transactions(order)
         await reserve_schema_ids(order)
         deleted_topics, deleted_groups = await order.uninterrupted(_replace_state(order, seed))
         await hold_requests(order, held_for_members(seed))
@@ -54,7 +55,7 @@ async def reset(order: Order, *, keep: Collection[Kept] = ()) -> dict[str, Any]:
         await plant(Seed(records=seed.records), order)
         await order.until(lambda: order.on_brokers(_finish))
     await order.settle()
-    return report_deletion(order, "reset", topics=deleted_topics, groups=deleted_groups)
+    return report_deletion(order, "reset", aborted=aborted, topics=deleted_topics, groups=deleted_groups)
 
 
 def held_for_members(seed: Seed) -> list[int]:
@@ -152,7 +153,9 @@ def _check_aware(inside: Inside, held_ms: float) -> Work[None]:
     """Raise NotYet until the members know that they are expelled: until then they read on from their positions."""
     yield
     for group_id, member_id in inside.kept(Presence).unaware(held_ms):
-        raise NotYet(f"member {member_id} of group {group_id} has not joined again since it was expelled")
+        raise NotYet(
+            f"member {member_id} of group {group_id} has not joined again since it was expelled. {_HOW_TO_GO_ON}"
+        )
 
 
 def _finish(inside: Inside) -> Work[None]:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client import acls, configs, groups, quotas, topics, users
 from klamm.client.operation import FindCoordinators, Operation, Send, check
-from klamm.control.baseline import Kept, restore_features
+from klamm.control.baseline import Keep, Kept, kept_kinds, restore_features
 from klamm.control.deletion_report import report_deletion
 from klamm.control.errors import NotYet
 from klamm.control.hold import hold_requests, released_at_exit
@@ -72,20 +72,21 @@ async def remember(order: Order, *, has_users: bool) -> None:
     baseline.features = await order.until(lambda: order.brokers[0].call(Outside.feature_levels, ()))
 
 
-async def reset(order: Order, *, keep: Collection[Kept] = ()) -> dict[str, Any]:
+async def reset(order: Order, *, keep: Keep = ()) -> dict[str, Any]:
     cluster = order.cluster
     baseline, seed = cluster.kept(_Baseline), cluster.seed or Seed()
     deleted_topics: set[str] = set()
+    aborted: set[str] = set()
     expelled: dict[str, int] = {}
     async with released_at_exit(order):
         await hold_requests(order, None)
         for forget in list(cluster.on_reset.values()):
             await forget(order)
         await order.settle()
-        if "settings" not in keep:
+        if "settings" not in kept_kinds(keep):
             await order.until(lambda: order.on_any(restore_features, baseline.features))
-        await _run(order, partial(_restore, baseline, keep))
-        await _run(order, _abort_transactions)
+        await _run(order, partial(_restore, baseline, kept_kinds(keep)))
+        await _run(order, partial(_abort_transactions, aborted))
         awaited = await order.until(lambda: order.brokers[0].call(_awaited_topics, ()))
         await _run(order, partial(_delete_topics, deleted_topics))
         cluster.kept(Deleted).names.update(deleted_topics)
@@ -103,7 +104,7 @@ async def reset(order: Order, *, keep: Collection[Kept] = ()) -> dict[str, Any]:
         await _run(order, partial(_delete_unused, [group_id for group_id, count in expelled.items() if count]))
         if seed.records:
             await plant(seed._replace(topics=()), order)
-    return report_deletion(order, "reset", topics=deleted_topics, groups=expelled)
+    return report_deletion(order, "reset", aborted=aborted, topics=deleted_topics, groups=expelled)
 
 
 async def _run(order: Order, operation: Any) -> Any:
@@ -177,7 +178,7 @@ def _create_users() -> Operation[None]:
         yield from users.set_password(name, SCRAM_MECHANISM, password.encode(), SystemEntropy().uuid(), ITERATIONS_MIN)
 
 
-def _abort_transactions() -> Operation[None]:
+def _abort_transactions(aborted: set[str]) -> Operation[None]:
     """A new producer with the same id has the open transaction aborted."""
     pending = []
     for broker_id in (yield FindCoordinators()):
@@ -186,6 +187,7 @@ def _abort_transactions() -> Operation[None]:
         for row in response.transaction_states:
             pending.append(row.transactional_id)
             if row.transaction_state == "Ongoing":
+                aborted.add(row.transactional_id)
                 fencing = InitProducerIdRequest(transactional_id=pending[-1], transaction_timeout_ms=_TRANSACTION_MS)
                 yield Send(broker_id, fencing)
     if pending:

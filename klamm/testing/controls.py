@@ -56,11 +56,11 @@ class Controls(ABC):
         """The same controls for async tests, whose clients must run meanwhile: `await cluster.aio.wait(...)`."""
         return AsyncControls(self)
 
-    def reset(self, *, keep: Collection[Kept] | None = None, timeout: Duration | None = 30) -> Result:
+    def reset(self, *, keep: Collection[Kept] | Literal["all"] | None = None, timeout: Duration | None = 30) -> Result:
         """Return to the state after the start, for the next test. Clients can stay connected.
 
-        `keep` lists what stays as it is now, out of "users", "acls", "quotas" and "settings". The default is pytest's
-        setting `klamm_reset_keep`, or else nothing. The result names the deleted topics and groups.
+        `keep` lists what stays as it is now, out of "users", "acls", "quotas" and "settings", or is "all". The
+        default is pytest's setting `klamm_reset_keep`, or else nothing. The result names what was deleted.
         """
         kept = testing.reset_keeps if keep is None else keep
         is_collection = isinstance(kept, Collection) and not isinstance(kept, str)
@@ -160,9 +160,12 @@ class Controls(ABC):
         """Remember the state of the cluster for `restore`."""
         return self._result("snapshot", timeout=timeout)
 
-    def restore(self, id: Result | int, *, timeout: Duration | None = None) -> Result:
-        """Return to a snapshot, given as the result of `snapshot` or its id."""
-        return self._result("restore", id=id["id"] if isinstance(id, dict) else id, timeout=timeout)
+    def restore(self, id: Result | int, *, details: bool = False, timeout: Duration | None = None) -> Result:
+        """Return to a snapshot, given as the result of `snapshot` or its id.
+
+        With `details`, the result also names the cluster and the deleted topics.
+        """
+        return self._result("restore", id=id["id"] if isinstance(id, dict) else id, details=details, timeout=timeout)
 
     def _result(self, name: str, **arguments: Any) -> Result:
         return dict(self.control(name, **arguments))

@@ -179,7 +179,7 @@ def test_groups_go_and_an_open_transaction_is_aborted():
         busy.begin_transaction()
         busy.produce("t", b"open")
         busy.flush()
-        cluster.reset()
+        assert "has aborted 1 transaction (busy)" in cluster.reset()["text"]
         assert cluster.events() == []
         admin = AdminClient(cluster.client_config)
         assert admin.list_consumer_groups().result(30).valid == []

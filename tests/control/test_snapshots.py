@@ -58,6 +58,7 @@ def test_topics_groups_and_settings_return_to_each_snapshot(cluster, world):
     assert (empty, full) == ({"id": 1}, {"id": 2})
     cluster.reset()
     cluster.create_topic("later")
+    assert cluster.restore(full, details=True)["deleted"] == {"topics": ["later"]}
     for snapshot in (full, empty, full):
         restore(cluster, world, snapshot)
         names = {topic.name for topic in world.client.metadata([world.name, "later"]).topics if not topic.error_code}

@@ -228,6 +228,7 @@ def test_keep(klamm_module_cluster, capsys):
     klamm_module_cluster.create_topic("t")
     assert klamm_module_cluster.reset()["deleted"]["topics"] == ["t"] and has_quota()
     klamm_module_cluster.reset(keep={"quotas"})
+    klamm_module_cluster.reset(keep="all")
     assert has_quota()
     klamm_module_cluster.reset(keep=[])
     assert not has_quota()
