@@ -65,7 +65,13 @@ BARE_TASKS_ALLOWED = (
     "runtime/tasks.py",
     "system/tcp.py",  # cannot import the runtime, and reports the errors itself
     *("control/port.py", "launch/child.py"),  # send the error to the caller
-    *("control/snapshots.py", "engine/node.py", "engine/outside.py", "launch/runner.py"),  # await their tasks
+    *(
+        "control/order.py",
+        "control/snapshots.py",
+        "engine/node.py",
+        "engine/outside.py",
+        "launch/runner.py",
+    ),  # await their tasks
 )
 
 

@@ -24,6 +24,8 @@ from klamm.testing import Cluster
 ROUNDS = int(os.environ.get("KLAMM_RESETS", "100"))
 KINDS = [(library, kind) for library in ("java", *busy_producer.LIBRARIES) for kind in ("idempotent", "transactional")]
 ERROR = {"api": "Produce", "error": "NOT_ENOUGH_REPLICAS", "times": 1}
+LATENCY = {"api": "Produce", "ms": 40, "times": 0}
+"""Limits the rate as a slow network would. The producers still always have requests in flight."""
 CONFIG = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
 
 
@@ -89,31 +91,42 @@ class BusyProducer:
         self.process.communicate()
 
 
+def await_new_records(producers):
+    now_us = time.time_ns() // 1000
+    for producer in producers:
+        producer.await_acks(now_us)
+
+
 @contextmanager
 def stopped(producers):
     """Stop the processes while their topics are read, or these would grow faster than that. Then await new records."""
     for producer in producers:
         producer.process.send_signal(signal.SIGSTOP)
     yield
-    continued_us = time.time_ns() // 1000
     for producer in producers:
         producer.process.send_signal(signal.SIGCONT)
-    for producer in producers:
-        producer.await_acks(continued_us)
+    await_new_records(producers)
+
+
+def rule_text(do, **keys):
+    return ",".join(f"{key}={value}" for key, value in {"do": do, **keys}.items())
 
 
 def run_rounds(control, brokers, rounds, kinds=KINDS):
     topics = {f"{library}-{kind}": busy_producer.PARTITIONS for library, kind in kinds}
     # A reset brings back the rules of the startup, so the error strikes the very first batch after it.
-    rules = [",".join(f"{k}={v}" for k, v in {"do": "error", "topic": topic, **ERROR}.items()) for topic in topics]
+    rules = [rule_text("error", topic=topic, **ERROR) for topic in topics]
     with ExitStack() as stack:
-        cluster = Cluster(brokers=brokers, topics=topics, config=CONFIG, faults=rules if control == "reset" else [])
+        cluster = Cluster(brokers=brokers, topics=topics, config=CONFIG, faults=[*rules, rule_text("delay", **LATENCY)])
         stack.enter_context(cluster)
         producers = []
         for each in kinds:
             producers.append(stack.enter_context(closing(BusyProducer(*each, cluster.bootstrap_servers))))
             producers[-1].await_acks(0)
+        cluster.reset(timeout=60)  # keeps the snapshot small
         snapshot, checked = cluster.snapshot(timeout=60), 0
+        await_new_records(producers)
+        restarts_before = [each.restarts for each in producers]
         for _ in range(rounds):
             if control == "reset":
                 cluster.reset(timeout=60)
@@ -122,19 +135,19 @@ def run_rounds(control, brokers, rounds, kinds=KINDS):
             returned_us = time.time_ns() // 1000
             faults = range(1, len(topics) + 1)
             if control == "restore":
+                cluster.clear()
                 faults = [cluster.fault("error", topic=topic, **ERROR).id for topic in topics]
+                cluster.fault("delay", **LATENCY)
             for fault in faults:
                 cluster.wait(fault=fault, timeout=60)
-            injected_us = time.time_ns() // 1000
-            for producer in producers:
-                producer.await_acks(injected_us)
+            await_new_records(producers)
             with stopped(producers):
                 checked += sum(producer.check(cluster, returned_us) for producer in producers)
         restarts = {each.topic: (each.restarts, dict(each.failures)) for each in producers if each.failures}
         print(f"{rounds} of {control} on {brokers} brokers: {checked} records stored once; errors: {restarts}")
         assert not [each.failures for each in producers if each.failures and not each.is_transactional]
         # A reset fences a transaction that takes over a second, as on a busy machine. A restore waits for it.
-        assert control == "reset" or not any(each.restarts for each in producers)
+        assert control == "reset" or [each.restarts for each in producers] == restarts_before
 
 
 @pytest.mark.parametrize("control", ["reset", "restore"])
