@@ -24,7 +24,8 @@ public final class BusyProducer {
     public static void main(String[] args) throws IOException, InterruptedException {
         new Thread(BusyProducer::exitWithStdin).start();
         String topic = args[1];
-        Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", args[0], "batch.size", 100, "linger.ms", 0));
+        Map<String, Object> settings =
+            new HashMap<>(Map.of("bootstrap.servers", args[0], "batch.size", 100, "linger.ms", 0));
         if (!"transactional".equals(args[2])) {
             sendIdempotent(create(settings), topic);
         }
@@ -50,7 +51,8 @@ public final class BusyProducer {
         return new ProducerRecord<>(topic, (int) (number % PARTITIONS), null, value);
     }
 
-    private static void sendIdempotent(KafkaProducer<String, String> producer, String topic) throws InterruptedException {
+    private static void sendIdempotent(KafkaProducer<String, String> producer, String topic)
+        throws InterruptedException {
         Semaphore window = new Semaphore(WINDOW);
         while (true) {
             window.acquire();
