@@ -44,8 +44,12 @@ class BusyProducer:
             classes = compiled("BusyProducer", kafka_jars.KAFKA, Path(__file__).parent / "src")
             options = ["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
             command = ["java", *options, "-cp", kafka_jars.classpath(kafka_jars.KAFKA, classes), "BusyProducer"]
+        self._command = [*command, servers, self.topic, kind]
+        self._start()
+
+    def _start(self):
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL}
-        self.process = subprocess.Popen([*command, servers, self.topic, kind], text=True, **pipes)
+        self.process = subprocess.Popen(self._command, text=True, **pipes)
         self._reader = threading.Thread(target=self._read)
         self._reader.start()
 
@@ -85,6 +89,11 @@ class BusyProducer:
         assert [value for value, count in stored.items() if count > 1] == [], self.topic
         return len(acked)
 
+    def restart(self):
+        self.close()
+        self.restarts += 1
+        self._start()
+
     def close(self):
         self.process.kill()
         self._reader.join()
@@ -108,6 +117,14 @@ def stopped(producers):
     await_new_records(producers)
 
 
+def reset(cluster, producers):
+    """Reset, and restart the producers that this has fenced: kafka-python can hang in its commit after that."""
+    aborted = cluster.reset(timeout=60)["text"].partition("has aborted")[2]
+    for producer in producers:
+        if producer.topic in aborted:
+            producer.restart()
+
+
 def rule_text(do, **keys):
     return ",".join(f"{key}={value}" for key, value in {"do": do, **keys}.items())
 
@@ -123,13 +140,13 @@ def run_rounds(control, brokers, rounds, kinds=KINDS):
         for each in kinds:
             producers.append(stack.enter_context(closing(BusyProducer(*each, cluster.bootstrap_servers))))
             producers[-1].await_acks(0)
-        cluster.reset(timeout=60)  # keeps the snapshot small
+        reset(cluster, producers)  # keeps the snapshot small
         snapshot, checked = cluster.snapshot(timeout=60), 0
         await_new_records(producers)
         restarts_before = [each.restarts for each in producers]
         for _ in range(rounds):
             if control == "reset":
-                cluster.reset(timeout=60)
+                reset(cluster, producers)
             else:
                 cluster.restore(snapshot, timeout=60)
             returned_us = time.time_ns() // 1000
@@ -143,7 +160,9 @@ def run_rounds(control, brokers, rounds, kinds=KINDS):
             await_new_records(producers)
             with stopped(producers):
                 checked += sum(producer.check(cluster, returned_us) for producer in producers)
-        restarts = {each.topic: (each.restarts, dict(each.failures)) for each in producers if each.failures}
+        restarts = {
+            each.topic: (each.restarts, dict(each.failures)) for each in producers if each.failures or each.restarts
+        }
         print(f"{rounds} of {control} on {brokers} brokers: {checked} records stored once; errors: {restarts}")
         assert not [each.failures for each in producers if each.failures and not each.is_transactional]
         # A reset fences a transaction that takes over a second, as on a busy machine. A restore waits for it.
