@@ -19,7 +19,7 @@ from klamm.control.groups import commit, remove_members
 from klamm.control.inside import Inside, check_loaded
 from klamm.control.order import Order
 from klamm.control.presence import OF_MEMBERS, SILENCE_MS, MemberKey, Presence
-from klamm.control.replicas import PartitionKey, await_replication, positions
+from klamm.control.replicas import await_replication, positions
 from klamm.control.returning import continue_epochs, keep_counts, leader_epochs, read_topics
 from klamm.control.sequences import ByTopic, carry_over
 from klamm.control.topics import Deleted
@@ -28,6 +28,7 @@ from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.metadata_records import ProducerIdsRecord
+from klamm.kproto.request import TopicPartition
 from klamm.log.machine import Decision
 from klamm.runtime.steps import Work, in_parts, waited
 from klamm.server.topic_listing import INTERNAL_TOPICS
@@ -65,17 +66,20 @@ def transactions_of(brokers: Iterable[Broker]) -> dict[str, Transaction]:
 # -- metadata --
 
 
-def raise_epochs(epochs: dict[PartitionKey, int], now: MetadataImage, wanted: MetadataImage) -> None:
-    """Add the leader epochs that clients may have seen. That of a deleted topic has risen once a record at most."""
+def raise_epochs(epochs: dict[TopicPartition, int], now: MetadataImage, wanted: MetadataImage) -> None:
+    """Add the leader epochs that clients may have seen. They know topics by name, also if the topic id has changed.
+
+    The epoch of a deleted topic has risen at most once for each metadata record.
+    """
     for image, is_past in ((now, False), (wanted, True)):
         for topic_id, topic in image.topics.by_id.items():
             unseen = now.offset if is_past and topic_id not in now.topics.by_id else 0
             for index, partition in topic.partitions.items():
-                epochs[topic_id, index] = max(epochs.get((topic_id, index), 0), partition.leader_epoch) + unseen
+                epochs[topic.name, index] = max(epochs.get((topic.name, index), 0), partition.leader_epoch) + unseen
 
 
 async def continue_metadata(
-    order: Order, known: Known, wanted: MetadataImage, epochs: Mapping[PartitionKey, int]
+    order: Order, known: Known, wanted: MetadataImage, epochs: Mapping[TopicPartition, int]
 ) -> None:
     """Also gives partitions the leaders of the snapshot: the start of the nodes has elected others."""
 
@@ -93,7 +97,7 @@ async def continue_metadata(
 
 
 def _write_metadata(
-    inside: Inside, next_producer_id: int, wanted: MetadataImage, epochs: Mapping[PartitionKey, int]
+    inside: Inside, next_producer_id: int, wanted: MetadataImage, epochs: Mapping[TopicPartition, int]
 ) -> Work[bool]:
     """Returns whether this is the active controller."""
     metadata = inside.broker.metadata
@@ -107,7 +111,7 @@ def _write_metadata(
     return True
 
 
-def _leaders(now: MetadataImage, wanted: MetadataImage, epochs: Mapping[PartitionKey, int]) -> Iterator[Message]:
+def _leaders(now: MetadataImage, wanted: MetadataImage, epochs: Mapping[TopicPartition, int]) -> Iterator[Message]:
     """Raises NotYet until the replicas are in sync again: then the controller has no other changes to make."""
     for topic_id, topic in wanted.topics.by_id.items():
         for index, before in topic.partitions.items():
@@ -115,8 +119,8 @@ def _leaders(now: MetadataImage, wanted: MetadataImage, epochs: Mapping[Partitio
             if missing := set(before.isr) & set(partition.replicas) - set(partition.isr):
                 raise NotYet(f"broker {min(missing)} is not an in-sync replica of {topic.name}-{index} again")
             leader = before.leader if before.leader in partition.isr else partition.leader
-            if leader != partition.leader or partition.leader_epoch <= epochs[topic_id, index]:
-                epoch = max(epochs[topic_id, index], partition.leader_epoch) + 1
+            if leader != partition.leader or partition.leader_epoch <= epochs[topic.name, index]:
+                epoch = max(epochs[topic.name, index], partition.leader_epoch) + 1
                 new = partition._replace(
                     leader=leader, leader_epoch=epoch, partition_epoch=partition.partition_epoch + 1
                 )

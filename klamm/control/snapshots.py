@@ -20,10 +20,11 @@ from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.hold import hold_requests, released_at_exit
 from klamm.control.open_transactions import GRACE_MS, abort_transactions, drain_transactions
 from klamm.control.order import Controlled, Node, Order
-from klamm.control.replicas import PartitionKey, await_replication
+from klamm.control.replicas import await_replication
 from klamm.control.schema_ids import reserve_schema_ids
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.request import TopicPartition
 from klamm.log.disk.log_ages import LogAges
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.image.image import MetadataImage
@@ -56,7 +57,7 @@ class Snapshots:
 
     def __init__(self) -> None:
         self.taken: list[Snapshot] = []
-        self.epochs: dict[PartitionKey, int] = {}
+        self.epochs: dict[TopicPartition, int] = {}
 
 
 async def snapshot(order: Order) -> dict[str, Any]:

@@ -97,6 +97,11 @@ def test_a_batch_whose_topic_is_deleted_during_its_verification_can_be_retried()
 
 
 @pytest.mark.slow
+def test_leader_epochs_do_not_go_back_when_a_restore_changes_the_id_of_a_topic() -> None:
+    assert failing("resets", [100059]) == ""
+
+
+@pytest.mark.slow
 def test_a_member_survives_a_move_of_its_coordinator_during_an_advance() -> None:
     assert failing("controls", [5236]) == ""
 
