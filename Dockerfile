@@ -1,4 +1,4 @@
-# klamm in place of apache/kafka, confluentinc/cp-kafka and bitnami/kafka: docs/containers.md
+# klamm in place of apache/kafka, confluentinc/cp-kafka and bitnami/kafka: docs/guides/containers.md
 ARG BASE=debian:trixie-slim
 
 FROM ${BASE} AS python

@@ -64,7 +64,7 @@ contracts: $(STAMP)
 wheel: $(STAMP) ## build the wheel, install it with the lowest versions of its dependencies, and use them all
 	$(BIN)/python -m pytest compat/features/installation -p no:cacheprovider
 
-wheels: $(STAMP) ## the pure wheel in dist/, and each native one that can be loaded here; see docs/installation.md
+wheels: $(STAMP) ## the pure wheel in dist/, and each native one that can be loaded here; see docs/reference/platforms.md
 	$(BIN)/python -m compat.features.installation.wheels
 
 archives: $(STAMP) ## the archives with Python in dist/, for four platforms; needs Debian and micromamba

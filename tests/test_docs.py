@@ -55,7 +55,7 @@ def test_commands_that_are_not_run_have_valid_options(page):
 
 def test_the_messages_of_troubleshooting_are_klamms():
     source = re.sub(r'"\s+f?"', "", "".join(path.read_text("utf-8") for path in ROOT.glob("klamm/**/*.py")))
-    page = text(ROOT / "docs/troubleshooting.md")
+    page = text(ROOT / "docs/guides/troubleshooting.md")
     quoted = re.findall(r"(?:^\| |log has )`([^`]+)`", page, re.MULTILINE)
     composed = ["unknown broker setting"]  # tests/cli has it
     assert [message for message in quoted if message not in source and not hasattr(errors, message)] == composed
@@ -68,7 +68,7 @@ def test_the_readme_has_the_measured_figures():
 
 
 def test_the_figures_are_those_of_the_stored_benchmark():
-    for name, content in benchmarks.files(json.loads(text(ROOT / "docs/benchmarks.json"))).items():
-        assert text(ROOT / "docs" / name) == content
-    rows = text(ROOT / "README.md").partition("(docs/benchmarks.md)")[2].partition("\n\n")[0].splitlines()[2:]
-    assert len(rows) == 3 and [row for row in rows if row not in text(ROOT / "docs/benchmarks.md")] == []
+    for name, content in benchmarks.files(json.loads(text(ROOT / "docs/internals/benchmarks.json"))).items():
+        assert text(benchmarks.DOCS / name) == content
+    rows = text(ROOT / "README.md").partition("(docs/internals/benchmarks.md)")[2].partition("\n\n")[0].splitlines()[2:]
+    assert len(rows) == 3 and [row for row in rows if row not in text(ROOT / "docs/internals/benchmarks.md")] == []

@@ -1,1 +1,1 @@
-"""klamm beside real Kafka on the same machine: `python -m compat.bench` (docs/benchmarks.md)."""
+"""klamm beside real Kafka on the same machine: `python -m compat.bench` (docs/internals/benchmarks.md)."""

@@ -1,4 +1,4 @@
-"""Generates docs/benchmarks.md and its plot from docs/benchmarks.json, which has the rows of several runs: its parts.
+"""Generates docs/internals/benchmarks.md and its plot from benchmarks.json, whose parts come from separate runs.
 
 python -m compat.bench.page --measure table busy     # renew these parts first; needs a quiet machine
 """
@@ -20,7 +20,7 @@ from klamm.kproto.release import KAFKA_VERSION
 Data = Mapping[str, Any]
 """benchmarks.json: `parts`, the circumstances of each run by its name, and `rows`, each with its `part`."""
 
-DOCS: Final = ROOT / "docs"
+DOCS: Final = ROOT / "docs" / "internals"
 _TWO: Final = "--sides klamm,kafka --rounds 3"
 PARTS: Final = {
     "table": "",
@@ -312,7 +312,7 @@ def _lines(data: Data) -> Iterator[str]:
 
 
 def files(data: Data) -> dict[str, str]:
-    """Name in docs/ -> content."""
+    """Name in docs/internals/ -> content."""
     return {"benchmarks.md": "\n".join(_lines(data)), "benchmarks.svg": plot.svg(_other_rows(data))}
 
 

@@ -1,6 +1,7 @@
 """How long the steps of a typical test take, with the default timing of seven clients, on klamm and on Kafka.
 
-python -m compat.bench.steps --json docs/benchmarks-steps.json    # ten minutes; then `python -m compat.bench.page`
+python -m compat.bench.steps --json docs/internals/benchmarks-steps.json    # ten minutes
+python -m compat.bench.page
 """
 
 from __future__ import annotations

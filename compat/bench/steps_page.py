@@ -1,4 +1,4 @@
-"""The section of docs/benchmarks.md about the steps of a test, from the results of `steps.py`."""
+"""The section of docs/internals/benchmarks.md about the steps of a test, from the results of `steps.py`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ last record. Scenarios whose steps take less than 2 s run three times, and the b
 are noise. A new member in Java needs much CPU time, so its figures rise with the load of the machine.
 
 ```
-python -m compat.bench.steps --json docs/benchmarks-steps.json   # needs Java 17, Maven, Go and Node
+python -m compat.bench.steps --json docs/internals/benchmarks-steps.json   # needs Java 17, Maven, Go and Node
 ```
 """
 
@@ -56,7 +56,8 @@ def lines(run: Mapping[str, Any]) -> Iterator[str]:
     yield (
         f"Seconds, from one run on {run['date']} on {run['cores']} cores at a load of {run['load']:.0f}. The "
         f"{len(short)} steps that a broker can shorten take {sum(map(_klamm, short)):.1f} s together\nwith "
-        f"[the test profile](running.md#what-the-test-profile-relaxes), and {sum(row['kafka'] for row in short):.1f} s "
+        f"[the test profile](../guides/running.md#what-the-test-profile-relaxes), "
+        f"and {sum(row['kafka'] for row in short):.1f} s "
         f"with Kafka. Those with * need `klamm.fetch.max.wait.ms=100`;\nwithout it the sum is "
         f"{sum(row['klamm'] for row in short):.1f} s. [benchmarks-steps.json](benchmarks-steps.json) has each client.\n"
     )

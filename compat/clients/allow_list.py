@@ -1,8 +1,9 @@
 """A client's own tests, held to lists: what must pass on klamm, what does not pass yet, what differs on purpose.
 
 `tests.allow` only grows. The others give a reason behind `#` for every test: `tests.later` the capability that klamm
-does not have yet, `tests.explained` the known difference that it shows (docs/differences.md), `tests.unfit` why it does
-not pass, or not always, on real Kafka either. Real Kafka must pass all but the last: that calibrates a run.
+does not have yet, `tests.explained` the known difference that it shows (docs/reference/differences.md), `tests.unfit`
+why it does not pass, or not always, on real Kafka either. Real Kafka must pass all but the last:
+that calibrates a run.
 """
 
 from __future__ import annotations

@@ -235,7 +235,7 @@ def _without_empty_transactions(
 
 
 def _is_known(key: str, left: Any, right: Any) -> bool:
-    """Kafka searches for a timestamp in one segment only, even if its records are gone (docs/differences.md)."""
+    """Kafka searches for a timestamp in one segment, even if its records are gone (docs/reference/differences.md)."""
     topic, _, fact = key.partition("-")
     if topic not in ("deleted", "both", "compacted") or " by time " not in fact or "missing" in (left, right):
         return False

@@ -1,7 +1,7 @@
 """`klamm compat`: runs the compatibility kit, which is not part of the server.
 
 The kit is the package `compat`: next to `klamm` in a checkout, below it as data in a wheel. It is added to the import
-path of this process only (docs/decisions/0006).
+path of this process only (docs/internals/decisions/0006).
 """
 
 from __future__ import annotations

@@ -41,7 +41,8 @@ _REQUIRES = {"tls_key": ("tls_cert",), "record_secrets": ("record",), "seed": ("
 
 _EPILOG = """\
 Give clients the proxy's address as their bootstrap address. The proxy replaces the addresses in responses,
-so clients reach all nodes of the cluster through it. docs/proxy.md describes rules, traces and replays.
+so clients reach all nodes of the cluster through it. docs/reference/fault-rules.md describes rules,
+and docs/guides/proxy.md describes traces and replays.
 
 examples:
   klamm proxy --listen 127.0.0.1:9192 --to 127.0.0.1:9092

@@ -1,6 +1,6 @@
 """Traces of a proxy: a JSON line for the header, and one for each event in order.
 
-docs/proxy.md describes the format. Frames are hex, without their size.
+docs/guides/proxy.md describes the format. Frames are hex, without their size.
 """
 
 from __future__ import annotations

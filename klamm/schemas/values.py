@@ -16,7 +16,7 @@ _NOT_FINITE: Final = {"NaN": math.nan, "Infinity": math.inf, "-Infinity": -math.
 class Codec(Protocol):
     """For one schema, or one message of Protobuf. Its methods need a running `Budget`, and raise ValueError.
 
-    Values are those of `exact_json`; docs/values.md has their forms.
+    Values are those of `exact_json`; docs/reference/values.md has their forms.
     """
 
     @property

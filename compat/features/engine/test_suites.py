@@ -34,7 +34,7 @@ def not_passed(found):
 
 @pytest.mark.parametrize("engine", ["klamm", "kafka"])
 def test_the_recipes(engine, tmp_path):
-    (tmp_path / "test_recipes.py").write_text(blocks(ROOT / "docs/recipes.md", "python"))
+    (tmp_path / "test_recipes.py").write_text(blocks(ROOT / "docs/guides/recipes.md", "python"))
     found, reason = outcomes(engine, tmp_path, "test_recipes.py"), "advance is not offered with Kafka"
     skipped = {"test_retention", "test_transaction_timeout"} if engine == "kafka" else set()
     assert len(found) == 7

@@ -1,4 +1,4 @@
-"""The compose files of docs/containers.md: topics from an init container, and a client on the host."""
+"""The compose files of docs/guides/containers.md: topics from an init container, and a client on the host."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every snippet of docs/containers.md runs: commands and CI services here, others in programs and compose files."""
+"""Every snippet of docs/guides/containers.md runs: here, or in a tested program or compose file."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from compat.features.image.test_image import running
 from compat.harness.ports import free_port
 
 HERE = Path(__file__).resolve().parent
-PAGE = (HERE.parents[2] / "docs" / "containers.md").read_text()
+PAGE = (HERE.parents[2] / "docs" / "guides" / "containers.md").read_text()
 SNIPPETS = re.findall(r"^```(\w+)\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 COMMANDS = [text.strip() for language, text in SNIPPETS if language == "sh"]
 TESTED = ["modules.py", "java/*.java", "go/*.go", "node/*.js", "rust/src/*.rs", "compose/*.yaml", "ci/*.yaml"]

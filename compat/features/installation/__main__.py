@@ -1,4 +1,4 @@
-"""Prints the table of Python versions and platforms in docs/installation.md, and fails if a cell is below its level.
+"""Prints the platform table of docs/reference/platforms.md, and fails if a cell is below its level.
 
 python -m compat.installation
 """

@@ -27,7 +27,7 @@ def test_the_version_is_that_of_klamm():
     poms = list((ROOT / "clients/jvm").glob("**/pom.xml"))
     found = [re.search(r"klamm-parent</artifactId>\s*<version>(.*?)<", pom.read_text())[1] for pom in poms]
     assert set(found) == {__version__}
-    named = re.findall(r"(?:<version>|dev\.klamm:[\w-]+:)([\d.]+)", (ROOT / "docs/java.md").read_text())
+    named = re.findall(r"(?:<version>|dev\.klamm:[\w-]+:)([\d.]+)", (ROOT / "docs/guides/java.md").read_text())
     assert set(named) == {__version__}
 
 

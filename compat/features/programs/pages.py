@@ -38,7 +38,5 @@ def run_isolated(script: str, folder: Path) -> None:
 
 
 def pages_of(root: Path) -> list[Path]:
-    return [
-        root / "README.md",
-        *sorted(path for path in (root / "docs").glob("*.md") if path.name not in WITH_OWN_TESTS),
-    ]
+    manual = sorted(path for path in (root / "docs").rglob("*.md") if path.parent.name != "decisions")
+    return [root / "README.md", *(path for path in manual if path.name not in WITH_OWN_TESTS)]

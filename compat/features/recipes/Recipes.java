@@ -28,7 +28,7 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * The recipes of docs/recipes.md with Kafka's own client, and the controls over HTTP.
+ * The recipes of docs/guides/recipes.md with Kafka's own client, and the controls over HTTP.
  *
  * <p>Each line of the input is a recipe, the bootstrap servers, the URL of the controls, and whether the application
  * has its bug. The output has a line with "passed" or the failure.

@@ -1,4 +1,4 @@
-"""Each recipe of docs/recipes.md passes with three clients, and fails if its application has the bug that it is about.
+"""Each recipe of docs/guides/recipes.md passes with three clients, and fails with the bug that it is about.
 
 `pytest compat/features/recipes --soak -k passes --durations=0` shows their times, with start and stop of the cluster.
 """
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.soak
 
 HERE = Path(__file__).parent
 SOURCES = {
-    "librdkafka": blocks(kafka_jars.ROOT / "docs/recipes.md", "python"),
+    "librdkafka": blocks(kafka_jars.ROOT / "docs/guides/recipes.md", "python"),
     "kafka-python": (HERE / "with_kafka_python.py").read_text("utf-8"),
 }
 BUGS = {

@@ -1,4 +1,4 @@
-"""The recipes of docs/recipes.md with kafka-python. `test_recipes.py` runs them, also with their bugs."""
+"""The recipes of docs/guides/recipes.md with kafka-python. `test_recipes.py` runs them, also with their bugs."""
 
 import json
 from concurrent.futures import ThreadPoolExecutor

@@ -1,4 +1,4 @@
-"""`python -m compat.features.registry.limits`: values at and past the limits of docs/values.md, on Linux.
+"""`python -m compat.features.registry.limits`: values at and past the limits of docs/reference/values.md, on Linux.
 
 Each case has a new broker with at most 1 GiB of data. While it works, a Kafka client sends ApiVersions every 2 ms.
 """

@@ -1,7 +1,7 @@
 """The intended differences between klamm and Kafka, each with a number and its reason.
 
-`compat/kit/pages.py` generates `docs/differences.md` from this list. The run fails if no case shows the places of an
-entry any more: remove it then.
+`compat/kit/pages.py` generates `docs/reference/differences.md` from this list. The run fails if no case shows the
+places of an entry any more: remove it then.
 """
 
 from __future__ import annotations

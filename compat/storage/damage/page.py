@@ -1,4 +1,4 @@
-"""docs/recovery.md, made from the table of reasons by `python -m compat.damage.page`."""
+"""docs/internals/recovery.md, made from the table of reasons by `python -m compat.damage.page`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 from compat.storage.damage.reasons import NODE_REASONS, REASONS
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "recovery.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs" / "internals" / "recovery.md"
 _WIDTH = 110
 _HEAD = """\
 # How a log starts, and what damage does to it

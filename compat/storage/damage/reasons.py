@@ -1,4 +1,4 @@
-"""The one table of what klamm does otherwise than real Kafka with damage, and why. docs/recovery.md is made from it.
+"""Where klamm handles damage differently from Kafka, and why. This is the source of docs/internals/recovery.md.
 
 A reason explains a difference of a copy only where klamm's own side is right in itself (`comparing.faults`).
 """

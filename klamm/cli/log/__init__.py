@@ -15,7 +15,7 @@ _COMMANDS: Final = {
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.epilog = "See 'klamm log COMMAND --help' for the options, and docs/log-tools.md for examples."
+    parser.epilog = "See 'klamm log COMMAND --help' for the options, and docs/guides/log-tools.md for examples."
     add_subcommands(parser, __name__, _COMMANDS)
 
 

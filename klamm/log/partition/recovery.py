@@ -3,8 +3,8 @@
 After a clean shutdown, files are used as they are, and indexes are checked when first used. Otherwise everything from
 the recovery point on is read: the log ends at the first batch that is incomplete, damaged or out of order, and its
 indexes, epochs and producers are rebuilt from the batches. Everything below the recovery point was synced. The
-directory is synced before anything is appended, so that removed segments stay removed. docs/recovery.md explains where
-Kafka handles damage differently, and why.
+directory is synced before anything is appended, so that removed segments stay removed. docs/internals/recovery.md
+explains where Kafka handles damage differently, and why.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 The layers, later ones first in precedence: Kafka's defaults, the profile, the properties file, the environment, the
 command line. The caller passes in the content of the file and the environment. An invalid value is an error in every
 layer. An unknown name is an error in the file and on the command line; in the environment, which other programs use as
-well, it causes a warning (docs/decisions/0002-unknown-settings.md).
+well, it causes a warning (docs/internals/decisions/0002-unknown-settings.md).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Names that Kafka does not define, but which are common in real configurations.
 
 They cause a warning, except for parameters of config providers, which `klamm start` has already used. All other unknown
-names are refused (docs/decisions/0002-unknown-settings.md).
+names are refused (docs/internals/decisions/0002-unknown-settings.md).
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ PROFILES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
             # Kafka waits three seconds for more members before the first rebalance of a group.
             "group.initial.rebalance.delay.ms": "0",
             "group.streams.initial.rebalance.delay.ms": "0",
-            # docs/running.md lists what this relaxes.
+            # docs/reference/test-profile.md lists what this relaxes.
             "klamm.lenient": "true",
         },
     }

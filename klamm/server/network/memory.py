@@ -1,4 +1,4 @@
-"""A limit for the memory of large requests on a node (docs/decisions/0003-memory-for-requests.md).
+"""A limit for the memory of large requests on a node (docs/internals/decisions/0003-memory-for-requests.md).
 
 Requests that are still arriving can grow until the limit is reached. Then their connections are paused and wait in a
 queue. One connection at a time is favoured: it can complete its request beyond the limit. The next one is, in turn,

@@ -92,7 +92,7 @@ class LogSequence(Sequence):
 
     def normal(self, api: str, response: Json) -> Json:
         if api == "Fetch" and isinstance(response, dict):
-            # Kafka's can be below the start of the log (docs/differences.md).
+            # Kafka's can be below the start of the log (docs/reference/differences.md).
             row = response["responses"][0]["partitions"][0]
             row["last_stable_offset"] = max(row["last_stable_offset"], row["log_start_offset"])
         return response

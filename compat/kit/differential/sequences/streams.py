@@ -105,7 +105,7 @@ class StreamsSequence(GroupSequence):
             if right["active_tasks"] is not None:
                 self._sent_tasks[right["member_id"]] = [right[role] for role in _ROLES]
             elif [left[role] for role in _ROLES] == self._sent_tasks.get(right["member_id"]):
-                # klamm repeats the last tasks for a member that names others (docs/differences.md).
+                # klamm repeats the last tasks for a member that names others (docs/reference/differences.md).
                 left = {**left, **dict.fromkeys(_ROLES)}
         return super().compare(step, left, right)
 

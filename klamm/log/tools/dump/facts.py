@@ -1,7 +1,7 @@
 """The facts in the dump of a file, one JSON object each, and the options for them.
 
-Every fact has `fact`, its kind, and `file`, the path; docs/log-tools.md lists the fields of every kind. Numbers, order
-and names are those of kafka-dump-log, with names in snake_case. Damage is a fact too (`DAMAGE`).
+Every fact has `fact`, its kind, and `file`, the path; docs/guides/log-tools.md lists the fields of every kind. Numbers,
+order and names are those of kafka-dump-log, with names in snake_case. Damage is a fact too (`DAMAGE`).
 """
 
 from __future__ import annotations
