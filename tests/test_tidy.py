@@ -64,12 +64,12 @@ BARE_TASKS = re.compile(r"\b(?:ensure_future|create_task)\(")
 BARE_TASKS_ALLOWED = (
     "runtime/tasks.py",
     "system/tcp.py",  # cannot import the runtime, and reports the errors itself
-    *("control/port.py", "launch/child.py"),  # send the error to the caller
+    *("control/http_api.py", "launch/child.py"),  # send the error to the caller
     *(
-        "control/order.py",
+        "control/call.py",
         "control/snapshots.py",
         "engine/node.py",
-        "engine/outside.py",
+        "engine/node_context.py",
         "launch/runner.py",
     ),  # await their tasks
 )

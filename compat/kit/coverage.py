@@ -11,7 +11,7 @@ from compat.kit.differential.run import Step
 from compat.kit.pairs import Pair, Served
 from klamm.kproto import errors
 from klamm.kproto.apis import APIS
-from klamm.proxy.normal import Json
+from klamm.proxy.normalize import Json
 
 
 class Errors:

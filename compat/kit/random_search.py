@@ -20,7 +20,7 @@ from compat.kit.pairs import Pair
 from compat.kit.running import without_skipped
 from klamm.kproto.catalog import message_class
 from klamm.kproto.schema import Message
-from klamm.proxy.normal import normal_form
+from klamm.proxy.normalize import normal_form
 
 _TRIES = 600
 _SHRUNK_AN_API = 3

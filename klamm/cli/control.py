@@ -15,7 +15,7 @@ from klamm.cli.connecting import CONFIG_VARIABLE, SERVER_VARIABLE, open_client, 
 from klamm.cli.http_access import kafka_authorization, parse_url, send
 from klamm.control.arguments import duration_ms
 from klamm.control.errors import BAD_ARGUMENT, ControlError
-from klamm.control.inside import CLIENT_ID
+from klamm.control.node_context import CLIENT_ID
 from klamm.control.table import CONTROLS, TIMEOUT_S
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.launch.spec import CONTROL_PORT

@@ -18,7 +18,7 @@ from klamm.system import processes
 from klamm.system.collector import collector_paused
 
 if TYPE_CHECKING:
-    from klamm.testing.background import Background
+    from klamm.testing.cluster_thread import ClusterThread
 
 _EPILOG = """\
 The first line of the standard input has the options, as the JSON of `klamm start --spec`. The data is in memory and
@@ -78,9 +78,9 @@ def _completed(spec: ClusterSpec) -> ClusterSpec:
 def _start(spec: ClusterSpec, running: contextlib.ExitStack) -> dict[str, Any]:
     """Warnings of the start are printed. Later ones are in the control `report`, for a test that has failed."""
     with collector_paused():
-        from klamm.testing.background import Background
+        from klamm.testing.cluster_thread import ClusterThread
 
-        background = Background(spec, as_processes=False)
+        background = ClusterThread(spec, as_processes=False)
     running.callback(background.stop)
     ready = {**background.ready(), "control": background.open_private_port()}
     logging.getLogger("klamm").addHandler(logging.NullHandler())
@@ -88,7 +88,7 @@ def _start(spec: ClusterSpec, running: contextlib.ExitStack) -> dict[str, Any]:
     return ready | _for_clients(background, ready["bootstrap_servers"])
 
 
-def _for_clients(background: Background, servers: str) -> dict[str, dict[str, str]]:
+def _for_clients(background: ClusterThread, servers: str) -> dict[str, dict[str, str]]:
     if background.preset is None:
         return {name: {"bootstrap.servers": servers} for name in ("client_config", "client_properties")}
     from klamm.presets.snippets import java_settings, librdkafka

@@ -266,7 +266,7 @@ def _ports(text: str | None) -> range | None:
 
 
 def _watcher(args: argparse.Namespace, clock: Clock, names: TopicNames, record: IO[str] | None) -> Watcher | None:
-    from klamm.proxy.show import NONE, Printer
+    from klamm.proxy.printer import NONE, Printer
     from klamm.proxy.trace import TraceWriter
     from klamm.proxy.watcher import Watchers
 

@@ -85,7 +85,7 @@ def _replay(args: argparse.Namespace, trace: Trace, to: Address, access: Access)
 def _show(args: argparse.Namespace, trace: Trace) -> int:
     from klamm.kproto.message_summary import TopicNames
     from klamm.proxy.playback import TraceClock, play_back
-    from klamm.proxy.show import Printer
+    from klamm.proxy.printer import Printer
 
     clock = TraceClock()
     play_back(trace, Printer(sys.stdout.write, clock, TopicNames(), form=args.show, is_json=args.json), clock)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Final
 
+from klamm.http.cors import HOST_HINT, Sites, is_loopback, name_of
 from klamm.http.message import Response
-from klamm.http.other_sites import HOST_HINT, Sites, is_loopback, name_of
 
 if TYPE_CHECKING:
     from klamm.http.message import Handler, Request

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP
 from klamm.client.reading import RecordPace, fetch_marked, open_batch
+from klamm.console.deserializers import Decoders, Mark, ShownRecord, marked
 from klamm.console.errors import ConsoleError
-from klamm.console.shown import Decoders, Mark, ShownRecord, marked
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:

@@ -6,13 +6,13 @@ import logging
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.console import export
+from klamm.console.deserializers import DECODERS, Decoders, ShownRecord
 from klamm.console.errors import ConsoleError
 from klamm.console.event_stream import EventStream, StreamClosedError
 from klamm.console.parameters import Parameters, time_of
 from klamm.console.producing import base64_or_null
 from klamm.console.record_filter import parse_filter
 from klamm.console.record_scan import Query, Scan, read_record
-from klamm.console.shown import DECODERS, Decoders, ShownRecord
 from klamm.console.tail import Tail
 from klamm.http.message import Response
 from klamm.http.streamed_body import StreamedBody

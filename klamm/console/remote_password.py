@@ -8,7 +8,7 @@ from base64 import b64decode
 from typing import TYPE_CHECKING, Final
 
 from klamm.console.guard import error_response
-from klamm.http.other_sites import is_loopback
+from klamm.http.cors import is_loopback
 
 if TYPE_CHECKING:
     from klamm.http.message import Handler, Request, Response

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Final
 from klamm.console.guard import Guard, for_registry
 from klamm.console.peers import Peers
 from klamm.console.remote_password import USER, RemotePassword
+from klamm.http.cors import Sites, is_loopback
 from klamm.http.message import pipeline
-from klamm.http.other_sites import Sites, is_loopback
 from klamm.kproto.uuids import uuid_text
 from klamm.server.http_services import HttpService
 from klamm.server.security.permissions import Operation, Resource, ResourceType

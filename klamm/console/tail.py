@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.offsets import LATEST
 from klamm.client.reading import RecordPace, fetch_marked, open_batch
-from klamm.console.shown import Decoders, ShownRecord, marked
+from klamm.console.deserializers import Decoders, ShownRecord, marked
 from klamm.console.topics import is_internal
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError

@@ -6,14 +6,14 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from klamm.control.errors import NotYet
-from klamm.control.inside import per_engine
+from klamm.control.node_context import per_engine
 from klamm.kproto import metadata_records as m
 from klamm.metadata.image.image import EMPTY, TOPIC_RESOURCE, MetadataImage
 from klamm.runtime.steps import Work, in_parts, waited
 
 if TYPE_CHECKING:
-    from klamm.control.inside import Inside
-    from klamm.control.order import Order
+    from klamm.control.call import ControlCall
+    from klamm.control.node_context import NodeContext
     from klamm.kproto.schema import Message
 
 Kept = Literal["users", "acls", "quotas", "settings"]
@@ -42,34 +42,36 @@ class Baseline:
     image = EMPTY
 
 
-async def remember_metadata(order: Order) -> None:
-    order.cluster.kept(Baseline).image = max(await order.on_brokers(_without_topics), key=lambda image: image.offset)
+async def remember_metadata(order: ControlCall) -> None:
+    order.cluster.singleton(Baseline).image = max(
+        await order.run_on_brokers(_without_topics), key=lambda image: image.offset
+    )
 
 
-def _without_topics(inside: Inside) -> Work[MetadataImage]:
+def _without_topics(inside: NodeContext) -> Work[MetadataImage]:
     yield
     image = inside.broker.metadata.image
     configs = {resource: values for resource, values in image.configs.items() if resource[0] != TOPIC_RESOURCE}
     return image._replace(cluster=EMPTY.cluster, topics=EMPTY.topics, configs=configs)
 
 
-async def restore_metadata(order: Order, baseline: Baseline, keep: Collection[Kept]) -> None:
+async def restore_metadata(order: ControlCall, baseline: Baseline, keep: Collection[Kept]) -> None:
     async def attempt() -> None:
-        if not any([await order.on(node, _restore, baseline.image, keep) for node in order.running]):
+        if not any([await order.run_on(node, _restore, baseline.image, keep) for node in order.running]):
             raise NotYet("the cluster has no active controller: most of the controllers must be running")
 
     if "settings" not in keep:
-        await order.until(lambda: order.on_any(restore_features, baseline.image.features))
-    await order.until(attempt)
+        await order.retry(lambda: order.run_on_any_broker(restore_features, baseline.image.features))
+    await order.retry(attempt)
 
 
 @per_engine
-def _feature_levels(inside: Inside) -> Work[Mapping[str, int]]:
+def _feature_levels(inside: NodeContext) -> Work[Mapping[str, int]]:
     yield from ()
     return inside.broker.metadata.image.features
 
 
-def restore_features(inside: Inside, levels: Mapping[str, int]) -> Work[None]:
+def restore_features(inside: NodeContext, levels: Mapping[str, int]) -> Work[None]:
     """Those that Kafka can lower again."""
     from klamm.metadata.features import KRAFT_VERSION, METADATA_VERSION
 
@@ -95,9 +97,9 @@ def restore_features(inside: Inside, levels: Mapping[str, int]) -> Work[None]:
         check(*(yield from inside.run(send_to_controller(request, lambda response: [response]))))
 
 
-def _restore(inside: Inside, wanted: MetadataImage, keep: Collection[Kept]) -> Work[bool]:
+def _restore(inside: NodeContext, wanted: MetadataImage, keep: Collection[Kept]) -> Work[bool]:
     """Returns whether this is the active controller. Passwords are not known, so requests could not do this."""
-    from klamm.log.machine import Decision
+    from klamm.log.state_machine import Decision
 
     metadata = inside.broker.metadata
     if not metadata.is_active:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     import asyncio
     from collections.abc import Iterable
 
-    from klamm.control.order import Order
+    from klamm.control.call import ControlCall
     from klamm.server.broker import Broker
     from klamm.server.network.connection import Connection
 
@@ -36,7 +36,7 @@ class ClientConnections(contextlib.ExitStack):
         """The node id, the listener name and the transport of each connection between two brokers."""
         self.callback(self._release)
 
-    async def pause(self, order: Order, brokers: Iterable[Broker]) -> None:
+    async def pause(self, order: ControlCall, brokers: Iterable[Broker]) -> None:
         """Stop reading the connections that can move, and wait a moment for their pending requests."""
         for broker in brokers:
             guards = broker.listeners.guards
@@ -53,7 +53,7 @@ class ClientConnections(contextlib.ExitStack):
             if clock.monotonic_ms() < deadline_ms and any(each.is_open and each.is_busy for each in self._paused):
                 raise NotYet("requests of clients are pending")
 
-        await order.until(attempt)
+        await order.retry(attempt)
 
     def detach(self, broker: Broker) -> None:
         """Take the client connections from a broker that is about to be killed."""

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.control.ageing import cleaner_of
+from klamm.control.advance import cleaner_of
+from klamm.control.call import ControlCall
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
-from klamm.control.inside import Inside
-from klamm.control.order import Order
+from klamm.control.node_context import NodeContext
 from klamm.control.replicas import await_followers, positions
 from klamm.kproto.records import batches
 from klamm.runtime.steps import Work
@@ -22,10 +22,10 @@ if TYPE_CHECKING:
 _READ_BYTES: Final = 65536
 
 
-async def compact(order: Order, *, topic: str) -> dict[str, Any]:
+async def compact(order: ControlCall, *, topic: str) -> dict[str, Any]:
     await order.require_all_brokers(includes_stopped=True)
-    await order.settle()
-    count = max(await order.on_brokers(_check_topic, topic))
+    await order.wait_for_metadata()
+    count = max(await order.run_on_brokers(_check_topic, topic))
 
     async def committed_ends() -> dict[int, int]:
         leaders = await positions(order, topic)
@@ -35,14 +35,14 @@ async def compact(order: Order, *, topic: str) -> dict[str, Any]:
         return {index: leader.high_watermark for (_, index), leader in leaders.items()}
 
     async def led_counts() -> dict[int, int]:
-        found = await order.until(lambda: order.on_brokers(_count, topic, ends))
+        found = await order.retry(lambda: order.run_on_brokers(_count, topic, ends))
         return {index: number for of_broker in found for index, number in of_broker.items()}
 
-    ends = await order.until(committed_ends)
+    ends = await order.retry(committed_ends)
     before = await led_counts()
-    await order.until(lambda: order.on_brokers(_roll, topic))
-    await order.until(lambda: order.on_brokers(_order_passes, topic))
-    await order.until(lambda: order.on_brokers(_check_done, topic))
+    await order.retry(lambda: order.run_on_brokers(_roll, topic))
+    await order.retry(lambda: order.run_on_brokers(_order_passes, topic))
+    await order.retry(lambda: order.run_on_brokers(_check_done, topic))
     after = await led_counts()
     return {"removed_records": sum(max(before[index] - after[index], 0) for index in before.keys() & after.keys())}
 
@@ -50,7 +50,7 @@ async def compact(order: Order, *, topic: str) -> dict[str, Any]:
 # -- inside a broker --
 
 
-def _check_topic(inside: Inside, topic: str) -> Work[int]:
+def _check_topic(inside: NodeContext, topic: str) -> Work[int]:
     """Returns the number of its partitions."""
     yield
     broker, image = inside.broker, inside.broker.metadata.image
@@ -64,11 +64,11 @@ def _check_topic(inside: Inside, topic: str) -> Work[int]:
     return len(image.topics.by_name[topic].partitions)
 
 
-def _logs(inside: Inside, topic: str) -> list[PartitionLog]:
+def _logs(inside: NodeContext, topic: str) -> list[PartitionLog]:
     return [log for (name, _), log in inside.broker.log_dirs.logs.items() if name == topic]
 
 
-def _count(inside: Inside, topic: str, ends: Mapping[int, int]) -> Work[dict[int, int]]:
+def _count(inside: NodeContext, topic: str, ends: Mapping[int, int]) -> Work[dict[int, int]]:
     """The number of records below the ends, without markers, in each partition that this broker leads."""
     counts = {}
     for log in _logs(inside, topic):
@@ -85,14 +85,14 @@ def _count(inside: Inside, topic: str, ends: Mapping[int, int]) -> Work[dict[int
     return counts
 
 
-def _roll(inside: Inside, topic: str) -> Work[None]:
+def _roll(inside: NodeContext, topic: str) -> Work[None]:
     for log in _logs(inside, topic):
         if log.active_segment.size and inside.broker.log_dirs.get(topic, log.partition) is log:
             log.roll()
             yield log.flush()
 
 
-def _order_passes(inside: Inside, topic: str) -> Work[None]:
+def _order_passes(inside: NodeContext, topic: str) -> Work[None]:
     """A segment with one record that is not committed could not be cleaned."""
     yield
     broker, logs = inside.broker, _logs(inside, topic)
@@ -103,7 +103,7 @@ def _order_passes(inside: Inside, topic: str) -> Work[None]:
         cleaner_of(broker).order((topic, log.partition))
 
 
-def _check_done(inside: Inside, topic: str) -> Work[None]:
+def _check_done(inside: NodeContext, topic: str) -> Work[None]:
     yield
     broker, cleaner = inside.broker, cleaner_of(inside.broker)
     for log in _logs(inside, topic):

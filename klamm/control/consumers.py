@@ -10,14 +10,14 @@ import contextlib
 from collections.abc import Hashable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.control.inside import per_engine
+from klamm.control.node_context import per_engine
 from klamm.kproto import apis
 from klamm.kproto.errors import ProtocolError
 
 if TYPE_CHECKING:
     from klamm.client.operation import Operation
-    from klamm.control.inside import Inside
-    from klamm.control.order import Order
+    from klamm.control.call import ControlCall
+    from klamm.control.node_context import NodeContext
     from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
     from klamm.runtime.steps import Work
@@ -93,33 +93,33 @@ class ConsumerObserver:
             self.notes.note(call.connection.id, call.context.api_key, call.request, response)
 
 
-async def watch_consumers(order: Order) -> None:
+async def watch_consumers(order: ControlCall) -> None:
     """Start taking notes in all brokers. A reset clears the subscriptions."""
     order.cluster.on_reset["subscriptions"] = _forget
     await order.cluster.repeat("consumers", _observe_consumers)
 
 
-async def _forget(order: Order) -> None:
-    await order.on_brokers(_forget_subscriptions)
+async def _forget(order: ControlCall) -> None:
+    await order.run_on_brokers(_forget_subscriptions)
 
 
 @per_engine
-def _observe_consumers(inside: Inside) -> Work[None]:
-    inside.broker.observe(inside.kept(ConsumerObserver), True)
+def _observe_consumers(inside: NodeContext) -> Work[None]:
+    inside.broker.observe(inside.singleton(ConsumerObserver), True)
     yield
 
 
 @per_engine
-def consumer_notes(inside: Inside) -> ConsumerNotes:
-    return inside.kept(ConsumerObserver).notes
+def consumer_notes(inside: NodeContext) -> ConsumerNotes:
+    return inside.singleton(ConsumerObserver).notes
 
 
-def _forget_subscriptions(inside: Inside) -> Work[None]:
+def _forget_subscriptions(inside: NodeContext) -> Work[None]:
     consumer_notes(inside).topics.clear()
     yield
 
 
-def former_topics(inside: Inside, group_id: str) -> Work[list[str]]:
+def former_topics(inside: NodeContext, group_id: str) -> Work[list[str]]:
     """Return the names of the topics to which members of a group have subscribed at this broker."""
     topics = list(consumer_notes(inside).topics.get(group_id, ()))
     names = [each for each in topics if isinstance(each, str)]

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
-    from klamm.control.order import Order
+    from klamm.control.call import ControlCall
 
 log = logging.getLogger(__name__)
 
@@ -15,7 +15,7 @@ _NAMES_MAX: Final = 10
 
 
 def report_deletion(
-    order: Order, control: str, besides: str = "", *, aborted: Collection[str] = (), **deleted: Collection[str]
+    order: ControlCall, control: str, besides: str = "", *, aborted: Collection[str] = (), **deleted: Collection[str]
 ) -> dict[str, Any]:
     """Log what a control has deleted, and return it as a result. `deleted` has names by kind, such as `topics`.
 

@@ -29,7 +29,7 @@ class ControlError(ClusterError):
 
 
 class NotYet(Exception):
-    """What `Order.until` waits for does not hold. `reason` is a clause: "group g has 1 member, not 2"."""
+    """What `ControlCall.retry` waits for does not hold. `reason` is a clause: "group g has 1 member, not 2"."""
 
     def __init__(self, reason: str, saw: Any = None) -> None:
         super().__init__(reason, saw)

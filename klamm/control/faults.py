@@ -15,9 +15,9 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
+from klamm.control.call import ControlCall, ControlledCluster, Node
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
-from klamm.control.inside import Inside, per_engine
-from klamm.control.order import Controlled, Node, Order
+from klamm.control.node_context import NodeContext, per_engine
 from klamm.faults import rules
 from klamm.faults.items import Item
 from klamm.faults.rule_set import Candidate, decide
@@ -41,7 +41,7 @@ _Candidates = list[tuple[int, frozenset[Item] | None]]
 """By the ids of their rules, for the way between processes."""
 
 
-async def fault(order: Order, /, *, do: str, **keys: Any) -> dict[str, Any]:
+async def fault(order: ControlCall, /, *, do: str, **keys: Any) -> dict[str, Any]:
     """Without `times` the rule applies once, unless it has `nth` or only counts."""
     try:
         rule = rules.checked_rule({"do": do, **keys})
@@ -54,8 +54,8 @@ async def fault(order: Order, /, *, do: str, **keys: Any) -> dict[str, Any]:
         known = ", ".join(map(str, brokers))
         raise ControlError(NOT_FOUND, f"there is no broker {keys['node']} under control; the brokers are {known}")
     if rule.nodes is None and any(node.is_ready for node in order.cluster.brokers):
-        await order.until(order.require_all_brokers)
-    ledger = order.cluster.kept(Ledger)
+        await order.retry(order.require_all_brokers)
+    ledger = order.cluster.singleton(Ledger)
     if len(ledger.active) >= _RULES_MAX:
         raise ControlError(CONFLICT, f"there are {_RULES_MAX} fault rules already: clear some")
     ledger.add(rule)
@@ -63,17 +63,17 @@ async def fault(order: Order, /, *, do: str, **keys: Any) -> dict[str, Any]:
     return {"id": rule.id}
 
 
-async def clear(order: Order, *, id: int | None = None) -> dict[str, Any]:
+async def clear(order: ControlCall, *, id: int | None = None) -> dict[str, Any]:
     """A rule can be cleared again."""
-    ledger = order.cluster.kept(Ledger)
+    ledger = order.cluster.singleton(Ledger)
     chosen = list(ledger.active) if id is None else [ledger.rule(id)]
     await ledger.remove(order.cluster, chosen)
     return {"hits": sum(rule.applied for rule in chosen), "rules": [ledger.shown(rule) for rule in chosen]}
 
 
-async def wait_for_hits(order: Order, fault_id: int, hits: int) -> dict[str, Any]:
+async def wait_for_hits(order: ControlCall, fault_id: int, hits: int) -> dict[str, Any]:
     """A hit counts when the fault has happened: a request whose response is lost or held has taken effect."""
-    ledger = order.cluster.kept(Ledger)
+    ledger = order.cluster.singleton(Ledger)
     rule = ledger.rule(fault_id)
 
     async def attempt() -> dict[str, Any]:
@@ -87,16 +87,16 @@ async def wait_for_hits(order: Order, fault_id: int, hits: int) -> dict[str, Any
             raise ControlError(CONFLICT, f"{shown['text']}; it {state}, and cannot reach {hits}", shown)
         raise NotYet(shown["text"] + f", of which {underway} still lack a response" * bool(underway), shown)
 
-    return await order.until(attempt)
+    return await order.retry(attempt)
 
 
-async def adopt(cluster: Controlled, texts: Sequence[str]) -> None:
+async def adopt(cluster: ControlledCluster, texts: Sequence[str]) -> None:
     """Count the rules of the start for the whole cluster from now on. Their ids are 1, 2, and so on."""
-    ledger = cluster.kept(Ledger)
+    ledger = cluster.singleton(Ledger)
     ledger.of_start = texts
     for rule in rules.broker_rules(texts):
         ledger.add(rule)
-    for counts in await cluster.on_running(_counts):  # clients can come before all nodes are ready
+    for counts in await cluster.run_on_running_brokers(_counts):  # clients can come before all nodes are ready
         for rule, (matched, applied) in zip(ledger.active, counts, strict=False):
             rule.matched, rule.applied = rule.matched + matched, rule.applied + applied
     await ledger.install(cluster)
@@ -136,13 +136,13 @@ class Ledger:
             raise ControlError(NOT_FOUND, f"there is no fault rule {rule_id}")
         return self.known[rule_id]
 
-    async def remove(self, cluster: Controlled, chosen: Sequence[Rule]) -> None:
+    async def remove(self, cluster: ControlledCluster, chosen: Sequence[Rule]) -> None:
         await self.look(cluster, chosen)
         self._removed_ms |= {rule.id: cluster.clock.time_ms() for rule in chosen if rule in self.active}
         self.active[:] = [rule for rule in self.active if rule not in chosen]
         await self.install(cluster)
 
-    async def _reset(self, order: Order) -> None:
+    async def _reset(self, order: ControlCall) -> None:
         await self.remove(order.cluster, list(self.active))
         self._removed_ms.clear()
         for rule_id, rule in enumerate(rules.broker_rules(self.of_start), 1):
@@ -150,18 +150,18 @@ class Ledger:
             self.add(rule, rule_id)
         await self.install(order.cluster)
 
-    async def install(self, cluster: Controlled) -> None:
+    async def install(self, cluster: ControlledCluster) -> None:
         """Give the brokers the active rules. One that starts later gets those that are active then."""
         cluster.on_reset["faults"] = self._reset
         cluster.repeated["faults"] = _install, (self.active, os.getpid())
         cluster.on_rules()
-        are_copies = await cluster.on_running(_install, self.active, os.getpid())
+        are_copies = await cluster.run_on_running_brokers(_install, self.active, os.getpid())
         if any(are_copies) or (not are_copies and cluster.may_have_children):
             for node in cluster.brokers:
                 if node.serving.node_id not in self._counting:
                     self._start_counting(cluster, node)
 
-    def _start_counting(self, cluster: Controlled, node: Node) -> None:
+    def _start_counting(self, cluster: ControlledCluster, node: Node) -> None:
         """Start the task that counts for a broker. It is restarted after a failure, because requests wait for it."""
         restart = partial(self._start_counting, cluster, node)
         self._counting[node.serving.node_id] = spawn(
@@ -170,7 +170,7 @@ class Ledger:
             lambda _: cluster.clock.call_later(_RESTART_MS, restart),
         )
 
-    async def _count_for(self, cluster: Controlled, node: Node) -> None:
+    async def _count_for(self, cluster: ControlledCluster, node: Node) -> None:
         """Count the requests of a broker in a child process, until the event loop ends."""
         decisions: list[_Decision] = []
         while True:
@@ -187,10 +187,10 @@ class Ledger:
         applied = [(rule.id, items) for rule, items in decide(candidates)]
         return _Decision(applied, [rule.id for rule, _ in candidates if rule.is_used_up])
 
-    async def look(self, cluster: Controlled, chosen: Sequence[Rule]) -> int:
+    async def look(self, cluster: ControlledCluster, chosen: Sequence[Rule]) -> int:
         """Collect what the brokers have seen for `shown`. Returns how many hits are still being handled."""
         underway = 0
-        for rows in await cluster.on_running(_look, [rule.id for rule in chosen]):
+        for rows in await cluster.run_on_running_brokers(_look, [rule.id for rule in chosen]):
             for rule_id, count, near_misses, others in rows:
                 underway += count
                 kept = self._misses.setdefault(rule_id, ({}, {}))
@@ -198,7 +198,7 @@ class Ledger:
                 kept[1].update(dict.fromkeys(others))
         return underway
 
-    async def shown_since(self, cluster: Controlled, time_ms: int) -> list[dict[str, Any]]:
+    async def shown_since(self, cluster: ControlledCluster, time_ms: int) -> list[dict[str, Any]]:
         """The rules that have been active since that time, and since the last reset."""
         await self.look(cluster, self.active)
         removed = {rule_id for rule_id, removed_ms in self._removed_ms.items() if removed_ms > time_ms}
@@ -251,11 +251,11 @@ class _Undecided:
 
 
 @per_engine
-def _install(inside: Inside, active: Sequence[Rule], owner_pid: int) -> Work[bool]:
+def _install(inside: NodeContext, active: Sequence[Rule], owner_pid: int) -> Work[bool]:
     """Returns whether the rules are copies."""
     faults, is_child = faults_of(inside.broker), os.getpid() != owner_pid
     if is_child:
-        undecided, installed = inside.kept(_Undecided), {rule.id: rule for rule in faults.rules}
+        undecided, installed = inside.singleton(_Undecided), {rule.id: rule for rule in faults.rules}
         undecided.used_up &= {rule.id for rule in active}
         faults.decide = undecided.decide
         active = [installed.get(rule.id, rule) for rule in active]
@@ -265,9 +265,9 @@ def _install(inside: Inside, active: Sequence[Rule], owner_pid: int) -> Work[boo
     return is_child
 
 
-def _exchange(inside: Inside, decisions: Sequence[_Decision]) -> Work[list[_Candidates]]:
+def _exchange(inside: NodeContext, decisions: Sequence[_Decision]) -> Work[list[_Candidates]]:
     """Takes the decisions on the last requests, and returns the next requests once there are any."""
-    undecided = inside.kept(_Undecided)
+    undecided = inside.singleton(_Undecided)
     for (candidates, reply), (applied, used_up) in zip(undecided.sent, decisions, strict=False):
         by_id = {rule.id: rule for rule, _ in candidates}
         undecided.used_up.update(used_up)
@@ -282,13 +282,13 @@ def _exchange(inside: Inside, decisions: Sequence[_Decision]) -> Work[list[_Cand
 
 
 @per_engine
-def _counts(inside: Inside) -> Work[list[tuple[int, int]]]:
+def _counts(inside: NodeContext) -> Work[list[tuple[int, int]]]:
     yield
     return [(rule.matched, rule.applied) for rule in faults_of(inside.broker).rules]
 
 
 @per_engine
-def _look(inside: Inside, rule_ids: Sequence[int]) -> Work[list[tuple[int, int, list[str], list[str]]]]:
+def _look(inside: NodeContext, rule_ids: Sequence[int]) -> Work[list[tuple[int, int, list[str], list[str]]]]:
     yield
     faults = faults_of(inside.broker)
     return [(rule.id, faults.underway[rule.id], *faults.misses(rule)) for rule in faults.rules if rule.id in rule_ids]

@@ -6,7 +6,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 from klamm.control.consumers import consumer_notes
-from klamm.control.inside import per_engine
+from klamm.control.node_context import per_engine
 from klamm.kproto import apis
 from klamm.server.network.request_counts import is_node
 from klamm.tuples import NamedTuple
@@ -14,7 +14,7 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Hashable, Mapping
 
-    from klamm.control.inside import Inside
+    from klamm.control.node_context import NodeContext
     from klamm.kproto.request import RequestContext, TopicPartition
     from klamm.kproto.schema import Message
     from klamm.runtime.steps import Work
@@ -80,9 +80,9 @@ class Fetches:
 
 
 @per_engine
-def watch_fetches(inside: Inside, wait: int, is_on: bool) -> Work[None]:
+def watch_fetches(inside: NodeContext, wait: int, is_on: bool) -> Work[None]:
     """For the wait with that number. Requests cost more meanwhile."""
-    fetches = inside.kept(Fetches)
+    fetches = inside.singleton(Fetches)
     (fetches.waits.add if is_on else fetches.waits.discard)(wait)
     inside.broker.observe(fetches, bool(fetches.waits))
     if not fetches.waits:
@@ -91,6 +91,6 @@ def watch_fetches(inside: Inside, wait: int, is_on: bool) -> Work[None]:
 
 
 @per_engine
-def fetched_since(inside: Inside, wait: int, time_ms: int) -> Work[Counter[Reading]]:
+def fetched_since(inside: NodeContext, wait: int, time_ms: int) -> Work[Counter[Reading]]:
     yield from watch_fetches(inside, wait, True)  # the broker may have started since
-    return inside.kept(Fetches).since(time_ms, consumer_notes(inside).groups)
+    return inside.singleton(Fetches).since(time_ms, consumer_notes(inside).groups)

@@ -8,14 +8,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
 
 from klamm.client.operation import FindCoordinator
+from klamm.control.call import ControlCall
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
-from klamm.control.inside import Inside, per_engine
-from klamm.control.order import Order
-from klamm.control.presence import Presence
+from klamm.control.member_tracker import MemberTracker
+from klamm.control.node_context import NodeContext, per_engine
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.runtime.steps import Work, waited
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ R = TypeVar("R")
 P = ParamSpec("P")
 
 
-async def expel(order: Order, *, group: str, client_id: str = "*") -> dict[str, Any]:
+async def expel(order: ControlCall, *, group: str, client_id: str = "*") -> dict[str, Any]:
     members = await _with_group(order, lambda: on_coordinator(order, group, expel_members, client_id))
     if not members:
         which = "" if client_id == "*" else f" with the client id {client_id}"
@@ -35,19 +35,19 @@ async def expel(order: Order, *, group: str, client_id: str = "*") -> dict[str, 
     return {"members": members}
 
 
-async def rebalance(order: Order, *, group: str) -> dict[str, Any]:
+async def rebalance(order: ControlCall, *, group: str) -> dict[str, Any]:
     before = await _with_group(order, lambda: on_coordinator(order, group, _begin_rebalance))
     return {"epoch": await _with_group(order, lambda: on_coordinator(order, group, _stable_after, before))}
 
 
-async def events(order: Order, *, group: str | None = None) -> list[dict[str, Any]]:
-    rows = [row for of_broker in await order.on_brokers(_events, group) for row in of_broker]
+async def events(order: ControlCall, *, group: str | None = None) -> list[dict[str, Any]]:
+    rows = [row for of_broker in await order.run_on_brokers(_events, group) for row in of_broker]
     return sorted(rows, key=lambda row: row["time"])
 
 
-async def _with_group(order: Order, attempt: Callable[[], Awaitable[R]]) -> R:
+async def _with_group(order: ControlCall, attempt: Callable[[], Awaitable[R]]) -> R:
     try:
-        return await order.until(attempt)
+        return await order.retry(attempt)
     except KafkaError as error:
         if error.code == errors.GROUP_ID_NOT_FOUND:
             raise ControlError(NOT_FOUND, error.message) from None
@@ -55,14 +55,14 @@ async def _with_group(order: Order, attempt: Callable[[], Awaitable[R]]) -> R:
 
 
 async def on_coordinator(
-    order: Order,
+    order: ControlCall,
     group_id: str,
-    function: Callable[Concatenate[Inside, str, P], Work[R]],
+    function: Callable[Concatenate[NodeContext, str, P], Work[R]],
     *arguments: P.args,
     **_: P.kwargs,
 ) -> R:
     """The result of a function inside the coordinator of a group. Raises KafkaError, also if that has just moved."""
-    node_id = await order.on_any(_coordinator, group_id)
+    node_id = await order.run_on_any_broker(_coordinator, group_id)
     if node_id not in order.cluster.nodes:
         raise ControlError(CONFLICT, f"group {group_id} is on broker {node_id}, which was started elsewhere")
     result: R = await order.node(node_id).call(function, (group_id, *arguments))
@@ -72,7 +72,7 @@ async def on_coordinator(
 # -- inside a broker --
 
 
-def _coordinator(inside: Inside, group_id: str) -> Work[int]:
+def _coordinator(inside: NodeContext, group_id: str) -> Work[int]:
     def find() -> Operation[int]:
         node_id: int = yield FindCoordinator(group_id)
         return node_id
@@ -87,7 +87,7 @@ def _no_group(group_id: str) -> KafkaError:
     return KafkaError(errors.GROUP_ID_NOT_FOUND, f"group {group_id} does not exist")
 
 
-def group_of(inside: Inside, group_id: str) -> Group:
+def group_of(inside: NodeContext, group_id: str) -> Group:
     """Raises KafkaError unless this broker has the group."""
     group = inside.broker.groups.runtime.shard(group_id).groups.get(group_id)
     if group is None:
@@ -101,7 +101,7 @@ def epoch_of(group: Group) -> int:
     return epoch
 
 
-def commit(inside: Inside, group_id: str, command: Callable[[GroupShard], Decision[Any, Any]]) -> Work[None]:
+def commit(inside: NodeContext, group_id: str, command: Callable[[GroupShard], Decision[Any, Any]]) -> Work[None]:
     """Run a command on the shard of a group, and wait for its commit. Raises KafkaError."""
     runtime = inside.broker.groups.runtime
     if code := (yield from waited(runtime.execute(group_id, lambda shard: command(shard).map(lambda _: 0), int))):
@@ -109,14 +109,14 @@ def commit(inside: Inside, group_id: str, command: Callable[[GroupShard], Decisi
 
 
 @per_engine
-def expel_members(inside: Inside, group_id: str, client_id: str = "*") -> Work[list[dict[str, str]]]:
+def expel_members(inside: NodeContext, group_id: str, client_id: str = "*") -> Work[list[dict[str, str]]]:
     """Returns the members that were removed, once that is committed."""
     rows = remove_members(inside, group_id, client_id)
     yield from commit(inside, group_id, lambda _: Decision(None))
     return rows
 
 
-def remove_members(inside: Inside, group_id: str, client_id: str = "*") -> list[dict[str, str]]:
+def remove_members(inside: NodeContext, group_id: str, client_id: str = "*") -> list[dict[str, str]]:
     """The same in one step, so that no member joins between two removals."""
     group = group_of(inside, group_id)
     if isinstance(group, ClassicGroup) and client_id == "*":
@@ -125,7 +125,7 @@ def remove_members(inside: Inside, group_id: str, client_id: str = "*") -> list[
     rows = [{"member_id": key, "client_id": each.client_id} for key, each in group.members.items()]
     rows = [row for row in rows if fnmatchcase(row["client_id"] or "", client_id)]
     for row in rows:
-        inside.kept(Presence).expelling((group_id, row["member_id"]))
+        inside.singleton(MemberTracker).expelling((group_id, row["member_id"]))
         inside.broker.groups.runtime.run(group_id, partial(_expel, group_id, row["member_id"]))
     return rows
 
@@ -134,7 +134,7 @@ def _expel(group_id: str, member_id: str, shard: GroupShard) -> Decision[None, A
     return shard.expel(group_id, member_id, "expelled by a control")
 
 
-def _begin_rebalance(inside: Inside, group_id: str) -> Work[int]:
+def _begin_rebalance(inside: NodeContext, group_id: str) -> Work[int]:
     """Returns the epoch before."""
     group = group_of(inside, group_id)
     if group.is_empty:
@@ -152,7 +152,7 @@ def check_stable(group: Group) -> None:
         raise NotYet(f"a member of group {group.group_id} lacks its latest assignment")
 
 
-def _stable_after(inside: Inside, group_id: str, epoch: int) -> Work[int]:
+def _stable_after(inside: NodeContext, group_id: str, epoch: int) -> Work[int]:
     yield
     group = group_of(inside, group_id)
     check_stable(group)
@@ -161,7 +161,7 @@ def _stable_after(inside: Inside, group_id: str, epoch: int) -> Work[int]:
     return epoch_of(group)
 
 
-def _events(inside: Inside, group_id: str | None) -> Work[list[dict[str, Any]]]:
+def _events(inside: NodeContext, group_id: str | None) -> Work[list[dict[str, Any]]]:
     yield
     return [
         {

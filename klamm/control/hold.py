@@ -7,12 +7,12 @@ import contextlib
 from collections.abc import AsyncIterator, Collection
 from typing import TYPE_CHECKING, Final
 
-from klamm.control.inside import per_engine
+from klamm.control.node_context import per_engine
 from klamm.server.network.injected_fault import faults_of
 
 if TYPE_CHECKING:
-    from klamm.control.inside import Inside
-    from klamm.control.order import Order
+    from klamm.control.call import ControlCall
+    from klamm.control.node_context import NodeContext
     from klamm.runtime.steps import Work
 
 _REASON: Final = "control"
@@ -20,13 +20,13 @@ _RELEASE_S: Final = 2.0
 """How long a failed control waits for a stalled node. That node still releases its clients when it resumes."""
 
 
-async def hold_requests(order: Order, api_keys: Collection[int] | None) -> None:
+async def hold_requests(order: ControlCall, api_keys: Collection[int] | None) -> None:
     """Hold client requests of these APIs (None: all) on every broker, and release all other held requests."""
     await order.cluster.repeat("hold", _hold, api_keys)
 
 
 @contextlib.asynccontextmanager
-async def released_at_exit(order: Order) -> AsyncIterator[None]:
+async def released_at_exit(order: ControlCall) -> AsyncIterator[None]:
     """Release all held requests when the block exits, also if the control fails."""
     try:
         yield
@@ -37,7 +37,7 @@ async def released_at_exit(order: Order) -> AsyncIterator[None]:
 
 
 @per_engine
-def _hold(inside: Inside, api_keys: Collection[int] | None) -> Work[None]:
+def _hold(inside: NodeContext, api_keys: Collection[int] | None) -> Work[None]:
     """Hold the requests of these APIs. Unless that means all, also allow new transactions again."""
     faults = faults_of(inside.broker)
     if api_keys is None or api_keys:

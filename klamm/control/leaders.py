@@ -7,9 +7,9 @@ from typing import Any
 
 from klamm.client.operation import TIMEOUT_MS, check
 from klamm.client.routing import NoSuchPartition, send_to_controller
+from klamm.control.call import ControlCall
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
-from klamm.control.inside import Inside, check_loaded, per_engine
-from klamm.control.order import Order
+from klamm.control.node_context import NodeContext, check_loaded, per_engine
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.kproto import errors
@@ -31,7 +31,7 @@ class Placement(NamedTuple):
 
 
 async def move(
-    order: Order,
+    order: ControlCall,
     *,
     topic: str | None = None,
     partition: int | None = None,
@@ -41,29 +41,31 @@ async def move(
 ) -> dict[str, Any]:
     if [topic, group, transactional_id].count(None) != 2 or (partition is not None and topic is None):
         raise ControlError(BAD_ARGUMENT, "move takes one of: topic [partition], group, transactional_id")
-    await order.settle()
-    await order.on_any(_check_destination, to)
+    await order.wait_for_metadata()
+    await order.run_on_any_broker(_check_destination, to)
     moved = topic or "", partition or 0
     if topic is None:
         internal = TRANSACTION_STATE_TOPIC if group is None else GROUP_METADATA_TOPIC
-        moved = await order.until(lambda: order.on_any(_partition_for, internal, group or transactional_id or ""))
-    replicas = await order.on_any(_new_replicas, moved, to)
-    await order.until(lambda: order.on_any(_lead, moved, replicas))
-    await order.settle()
+        moved = await order.retry(
+            lambda: order.run_on_any_broker(_partition_for, internal, group or transactional_id or "")
+        )
+    replicas = await order.run_on_any_broker(_new_replicas, moved, to)
+    await order.retry(lambda: order.run_on_any_broker(_lead, moved, replicas))
+    await order.wait_for_metadata()
     if replicas[0] in order.cluster.nodes:
-        await order.until(lambda: order.on(order.node(replicas[0]), check_loaded))
+        await order.retry(lambda: order.run_on(order.node(replicas[0]), check_loaded))
     return {"leader": replicas[0]}
 
 
 @per_engine
-def _broker_ids(inside: Inside) -> Work[tuple[list[int], list[int]]]:
+def _broker_ids(inside: NodeContext) -> Work[tuple[list[int], list[int]]]:
     """Those that are running, and all."""
     yield
     cluster = inside.broker.metadata.image.cluster
     return cluster.unfenced, list(cluster.brokers)
 
 
-def _check_destination(inside: Inside, to: int | None) -> Work[None]:
+def _check_destination(inside: NodeContext, to: int | None) -> Work[None]:
     live, known = yield from _broker_ids(inside)
     if to is None and len(live) < 2:
         raise ControlError(CONFLICT, "no other broker is running: a cluster with several brokers is needed")
@@ -73,7 +75,7 @@ def _check_destination(inside: Inside, to: int | None) -> Work[None]:
 
 
 @per_engine
-def _partition_for(inside: Inside, topic: str, key: str) -> Work[TopicPartition]:
+def _partition_for(inside: NodeContext, topic: str, key: str) -> Work[TopicPartition]:
     broker = inside.broker
     if topic not in broker.metadata.image.topics.by_name:
         yield from broker.topics.create([topic])
@@ -82,7 +84,7 @@ def _partition_for(inside: Inside, topic: str, key: str) -> Work[TopicPartition]
 
 
 @per_engine
-def _placement(inside: Inside, partition: TopicPartition) -> Work[Placement]:
+def _placement(inside: NodeContext, partition: TopicPartition) -> Work[Placement]:
     yield from ()
     name, index = partition
     topic = inside.broker.metadata.image.topics.by_name.get(name)
@@ -92,7 +94,7 @@ def _placement(inside: Inside, partition: TopicPartition) -> Work[Placement]:
     return Placement(now.leader, now.replicas, now.isr, now.adding_replicas, now.removing_replicas)
 
 
-def _new_replicas(inside: Inside, partition: TopicPartition, to: int | None) -> Work[list[int]]:
+def _new_replicas(inside: NodeContext, partition: TopicPartition, to: int | None) -> Work[list[int]]:
     """With the new leader first, or Kafka's balancing would move it back. One without a replica gets the leader's."""
     live, _ = yield from _broker_ids(inside)
     now = yield from _placement(inside, partition)
@@ -102,7 +104,7 @@ def _new_replicas(inside: Inside, partition: TopicPartition, to: int | None) -> 
     return [to, *(each for each in now.replicas if each != given_up)]
 
 
-def _lead(inside: Inside, partition: TopicPartition, replicas: list[int]) -> Work[None]:
+def _lead(inside: NodeContext, partition: TopicPartition, replicas: list[int]) -> Work[None]:
     """The next step towards these replicas. Raises NotYet until the first one leads."""
     now, (name, index) = (yield from _placement(inside, partition)), partition
     request: Any

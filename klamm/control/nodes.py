@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any, Literal
 
+from klamm.control.call import ControlCall
 from klamm.control.errors import CONFLICT, ControlError
-from klamm.control.order import Order
 
 
-async def node(order: Order, *, id: int, do: Literal["kill", "stop", "start", "restart"]) -> dict[str, Any]:
+async def node(order: ControlCall, *, id: int, do: Literal["kill", "stop", "start", "restart"]) -> dict[str, Any]:
     chosen = order.node(id)
     if chosen.is_ready == (do == "start"):
         raise ControlError(CONFLICT, f"node {id} is {'already running' if chosen.is_ready else 'not running'}")

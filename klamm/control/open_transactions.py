@@ -10,17 +10,17 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
-    from klamm.control.inside import Inside
-    from klamm.control.order import Order
+    from klamm.control.call import ControlCall
+    from klamm.control.node_context import NodeContext
     from klamm.coordinators.transactions.transaction_shard import TransactionShard
-    from klamm.log.machine import Decision
+    from klamm.log.state_machine import Decision
     from klamm.runtime.steps import Work
 
 GRACE_MS: Final = 1000
 """How long after its beginning a transaction may end by itself, before a control aborts it."""
 
 
-async def drain_transactions(order: Order, limit_ms: float, max_age_ms: float) -> None:
+async def drain_transactions(order: ControlCall, limit_ms: float, max_age_ms: float) -> None:
     """Stop new transactions from beginning, and give the open ones time to commit or abort.
 
     Waits for at most `limit_ms`, and not for transactions older than `max_age_ms`. A producer that tries to begin a
@@ -30,28 +30,28 @@ async def drain_transactions(order: Order, limit_ms: float, max_age_ms: float) -
     deadline_ms = clock.monotonic_ms() + limit_ms
 
     async def attempt() -> None:
-        for ages_ms in await order.cluster.on_running(_pause_transactions):
+        for ages_ms in await order.cluster.run_on_running_brokers(_pause_transactions):
             for name, age_ms in ages_ms.items():
                 if age_ms < max_age_ms and clock.monotonic_ms() < deadline_ms:
                     raise NotYet(f"the transaction of {name} is open")
 
-    await order.until(attempt)
+    await order.retry(attempt)
 
 
-async def abort_transactions(order: Order) -> set[str]:
+async def abort_transactions(order: ControlCall) -> set[str]:
     """Abort the open transactions, which fences their producers, and wait until all transactions have ended.
 
     Returns the transactional ids of the aborted ones.
     """
-    aborted = {name for ages_ms in await order.cluster.on_running(_pause_transactions) for name in ages_ms}
-    await order.until(lambda: order.on_brokers(_abort_transactions))
+    aborted = {name for ages_ms in await order.cluster.run_on_running_brokers(_pause_transactions) for name in ages_ms}
+    await order.retry(lambda: order.run_on_brokers(_abort_transactions))
     return aborted
 
 
 # -- inside a broker --
 
 
-def _pause_transactions(inside: Inside) -> Work[dict[str, float]]:
+def _pause_transactions(inside: NodeContext) -> Work[dict[str, float]]:
     """Refuse new transactions, and return the age of each open transaction, by transactional id."""
     yield
     broker = inside.broker
@@ -65,7 +65,7 @@ def _pause_transactions(inside: Inside) -> Work[dict[str, float]]:
     }
 
 
-def _abort_transactions(inside: Inside) -> Work[None]:
+def _abort_transactions(inside: NodeContext) -> Work[None]:
     """Transactional ids stay, so that a producer without an open transaction can go on."""
     yield
     if not inside.broker.has_transactions:

@@ -9,9 +9,9 @@ from klamm.client.offsets import log_ranges
 from klamm.client.operation import Operation
 from klamm.client.reading import Consumed, Reader
 from klamm.client.routing import NoSuchPartition, partitions_of
+from klamm.control.call import ControlCall
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
-from klamm.control.inside import Inside
-from klamm.control.order import Order
+from klamm.control.node_context import NodeContext
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
 from klamm.tuples import NamedTuple
@@ -34,14 +34,14 @@ class Record(NamedTuple):
 
 
 async def records(
-    order: Order, *, topic: str, partition: int | None = None, decode: bool = False
+    order: ControlCall, *, topic: str, partition: int | None = None, decode: bool = False
 ) -> Sequence[tuple[object, ...]]:
     if decode:
-        return await order.until(lambda: order.on_any(_decoded_records, topic, partition))
-    return await order.until(lambda: order.on_any(_records, topic, partition))
+        return await order.retry(lambda: order.run_on_any_broker(_decoded_records, topic, partition))
+    return await order.retry(lambda: order.run_on_any_broker(_records, topic, partition))
 
 
-def schemas_of(inside: Inside) -> Schemas:
+def schemas_of(inside: NodeContext) -> Schemas:
     """Those of the node's registry. Raises ControlError."""
     from klamm.schemas.lookup import Schemas
 
@@ -52,7 +52,7 @@ def schemas_of(inside: Inside) -> Schemas:
     return Schemas(inside.services["registry"].respond, inside.broker.runtime)
 
 
-def _decoded_records(inside: Inside, topic: str, index: int | None) -> Work[list[DecodedRecord]]:
+def _decoded_records(inside: NodeContext, topic: str, index: int | None) -> Work[list[DecodedRecord]]:
     from klamm.schemas.lookup import NoSchemaError
     from klamm.schemas.record_values import decode_record
 
@@ -66,7 +66,7 @@ def _decoded_records(inside: Inside, topic: str, index: int | None) -> Work[list
     return rows
 
 
-def _records(inside: Inside, topic: str, index: int | None) -> Work[list[Record]]:
+def _records(inside: NodeContext, topic: str, index: int | None) -> Work[list[Record]]:
     try:
         partitions = yield from inside.run(partitions_of([topic]))
         if index is not None and (topic, index) not in partitions:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from klamm.control.call import ControlCall
 from klamm.control.errors import NotYet
-from klamm.control.inside import Inside
-from klamm.control.order import Order
+from klamm.control.node_context import NodeContext
 from klamm.runtime.steps import Pace, Work
 from klamm.tuples import NamedTuple
 
@@ -24,24 +24,24 @@ class Position(NamedTuple):
     next_offset: int
 
 
-async def positions(order: Order, topic: str | None = None) -> dict[PartitionKey, Position]:
+async def positions(order: ControlCall, topic: str | None = None) -> dict[PartitionKey, Position]:
     """Those of the partitions that running brokers lead, in one topic or in all."""
-    rows = [row for of_broker in await order.until(lambda: order.on_brokers(_led, topic)) for row in of_broker]
+    rows = [row for of_broker in await order.retry(lambda: order.run_on_brokers(_led, topic)) for row in of_broker]
     return dict(sorted(rows, key=lambda row: row[1].leader_epoch))
 
 
-async def await_followers(order: Order, leaders: Mapping[PartitionKey, Position]) -> None:
+async def await_followers(order: ControlCall, leaders: Mapping[PartitionKey, Position]) -> None:
     """Wait until in-sync followers know the start offsets and high watermarks of their leaders."""
-    await order.until(lambda: order.on_brokers(_check_followers, leaders))
+    await order.retry(lambda: order.run_on_brokers(_check_followers, leaders))
 
 
-async def await_replication(order: Order) -> None:
+async def await_replication(order: ControlCall) -> None:
     """Wait until all records that leaders have now are committed, and their in-sync followers know it."""
     ends = {key: each._replace(high_watermark=each.next_offset) for key, each in (await positions(order)).items()}
     await await_followers(order, ends)
 
 
-def _led(inside: Inside, topic: str | None) -> Work[list[tuple[PartitionKey, Position]]]:
+def _led(inside: NodeContext, topic: str | None) -> Work[list[tuple[PartitionKey, Position]]]:
     rows, pace = [], Pace(200)
     for led in list(inside.broker.replicas):
         if topic in (None, led.topic):
@@ -52,7 +52,7 @@ def _led(inside: Inside, topic: str | None) -> Work[list[tuple[PartitionKey, Pos
     return rows
 
 
-def _check_followers(inside: Inside, leaders: Mapping[PartitionKey, Position]) -> Work[None]:
+def _check_followers(inside: NodeContext, leaders: Mapping[PartitionKey, Position]) -> Work[None]:
     broker, pace = inside.broker, Pace(200)
     for followed in broker.replicas.followed:
         leader, log = leaders.get((followed.topic_id, followed.index)), followed.log

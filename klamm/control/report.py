@@ -9,8 +9,8 @@ from collections import deque
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.control.inside import Inside, per_engine
-from klamm.control.order import Order
+from klamm.control.call import ControlCall
+from klamm.control.node_context import NodeContext, per_engine
 from klamm.kproto.apis import APIS
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.message_summary import errors_in, has_errors
@@ -36,9 +36,9 @@ _TITLES: Final = {"errors": "requests with errors", "events": "events of groups"
 Row = dict[str, Any]
 
 
-async def report(order: Order, *, since: int = 0) -> dict[str, Any]:
+async def report(order: ControlCall, *, since: int = 0) -> dict[str, Any]:
     """`since`: a time in ms since 1970. What a node had noted is lost when it ends."""
-    seen = await order.cluster.on_running(_seen, since)
+    seen = await order.cluster.run_on_running_brokers(_seen, since)
     result: dict[str, Any] = {}
     lines: list[str] = []
     for kind, title in _TITLES.items():
@@ -56,16 +56,16 @@ async def report(order: Order, *, since: int = 0) -> dict[str, Any]:
     if "faults" in order.cluster.repeated:
         from klamm.control.faults import Ledger
 
-        result["faults"] = await order.cluster.kept(Ledger).shown_since(order.cluster, since)
+        result["faults"] = await order.cluster.singleton(Ledger).shown_since(order.cluster, since)
         lines += ["fault rules:"] * bool(result["faults"]) + [f"  {row['text']}" for row in result["faults"][-_SHOWN:]]
     if down := [str(node_id) for node_id, node in order.cluster.nodes.items() if not node.is_ready]:
         lines.append(f"nodes that are not running: {', '.join(down)}")
     return {**result, "text": "\n".join(lines)}
 
 
-async def begin_report(order: Order) -> None:
-    async def forget(order: Order) -> None:
-        await order.cluster.on_running(_forget)
+async def begin_report(order: ControlCall) -> None:
+    async def forget(order: ControlCall) -> None:
+        await order.cluster.run_on_running_brokers(_forget)
 
     order.cluster.on_reset["report"] = forget
     await order.cluster.repeat("report", _watch)
@@ -160,25 +160,25 @@ class _Failures:
 
 
 @per_engine
-def _watch(inside: Inside) -> Work[None]:
-    inside.broker.request_counts.watch = inside.kept(_Failures).watch
+def _watch(inside: NodeContext) -> Work[None]:
+    inside.broker.request_counts.watch = inside.singleton(_Failures).watch
     logging.getLogger("klamm").addHandler(_WARNINGS)
     _WARNINGS.loops.add(threading.get_ident())
     yield
 
 
 @per_engine
-def _forget(inside: Inside) -> Work[None]:
-    failures = inside.kept(_Failures)
+def _forget(inside: NodeContext) -> Work[None]:
+    failures = inside.singleton(_Failures)
     failures.rows.clear()
     failures.began_ms = real_time.time_ns() // 1_000_000 + 1
     yield
 
 
 @per_engine
-def _seen(inside: Inside, since_ms: int) -> Work[dict[str, list[Row]]]:
+def _seen(inside: NodeContext, since_ms: int) -> Work[dict[str, list[Row]]]:
     yield
-    failures, others = inside.kept(_Failures), _WARNINGS.loops - {threading.get_ident()}
+    failures, others = inside.singleton(_Failures), _WARNINGS.loops - {threading.get_ident()}
     events = [
         {
             "time": event.time_ms,

@@ -13,15 +13,15 @@ from typing import Any, Final
 from klamm.client import groups, topics
 from klamm.control import sequences
 from klamm.control.baseline import Baseline, Keep, kept_kinds, restore_metadata
+from klamm.control.call import ControlCall
 from klamm.control.deletion_report import report_deletion
 from klamm.control.errors import CONFLICT, ControlError, NotYet
 from klamm.control.groups import commit, group_of, remove_members
 from klamm.control.hold import hold_requests, released_at_exit
-from klamm.control.inside import Inside
+from klamm.control.member_tracker import MemberTracker
+from klamm.control.node_context import NodeContext
 from klamm.control.open_transactions import GRACE_MS, abort_transactions, drain_transactions
-from klamm.control.order import Order
-from klamm.control.presence import Presence
-from klamm.control.returning import prepare_return
+from klamm.control.recreated_topics import prepare_return
 from klamm.control.schema_ids import reserve_schema_ids
 from klamm.control.seeding import Seed, plant
 from klamm.control.topics import Deleted
@@ -33,9 +33,9 @@ from klamm.server.topic_listing import INTERNAL_TOPICS
 _HOW_TO_GO_ON: Final = "The data is deleted, but that member may read new records twice: call reset again"
 
 
-async def reset(order: Order, *, keep: Keep = ()) -> dict[str, Any]:
+async def reset(order: ControlCall, *, keep: Keep = ()) -> dict[str, Any]:
     await order.require_all_brokers(includes_stopped=True)
-    await order.on_brokers(_check_deletable)
+    await order.run_on_brokers(_check_deletable)
     cluster, seed = order.cluster, order.cluster.seed or Seed()
     async with released_at_exit(order):
         await drain_transactions(order, GRACE_MS, GRACE_MS)
@@ -43,18 +43,18 @@ async def reset(order: Order, *, keep: Keep = ()) -> dict[str, Any]:
         await hold_requests(order, None)
         for forget in list(cluster.on_reset.values()):
             await forget(order)
-        await order.settle()
-        await restore_metadata(order, cluster.kept(Baseline), kept_kinds(keep))
-        await order.settle()
+        await order.wait_for_metadata()
+        await restore_metadata(order, cluster.singleton(Baseline), kept_kinds(keep))
+        await order.wait_for_metadata()
         aborted = await abort_transactions(order)
         await reserve_schema_ids(order)
         deleted_topics, deleted_groups = await order.uninterrupted(_replace_state(order, seed))
         await hold_requests(order, held_for_members(seed))
         held_ms = cluster.clock.monotonic_ms() - held_since_ms
-        await order.until(lambda: order.on_brokers(_check_aware, held_ms))
+        await order.retry(lambda: order.run_on_brokers(_check_aware, held_ms))
         await plant(Seed(records=seed.records), order)
-        await order.until(lambda: order.on_brokers(_finish))
-    await order.settle()
+        await order.retry(lambda: order.run_on_brokers(_finish))
+    await order.wait_for_metadata()
     return report_deletion(order, "reset", aborted=aborted, topics=deleted_topics, groups=deleted_groups)
 
 
@@ -63,69 +63,69 @@ def held_for_members(seed: Seed) -> list[int]:
     return [apis.PRODUCE, apis.LIST_OFFSETS] if seed.records else [apis.PRODUCE]
 
 
-async def _replace_state(order: Order, seed: Seed) -> tuple[set[str], set[str]]:
+async def _replace_state(order: ControlCall, seed: Seed) -> tuple[set[str], set[str]]:
     """Replace topics, groups and schemas. Returns the names of the deleted topics and groups."""
     deleted_topics, deleted_groups = await _replace_topics(order, seed), set[str]()
-    await order.until(partial(_dissolve_groups, order, deleted_groups))
+    await order.retry(partial(_dissolve_groups, order, deleted_groups))
     await plant(Seed(schemas=seed.schemas), order)
     return deleted_topics, deleted_groups
 
 
-async def _replace_topics(order: Order, seed: Seed) -> set[str]:
+async def _replace_topics(order: ControlCall, seed: Seed) -> set[str]:
     """Delete all topics and create the declared ones. Returns the names of the deleted topics."""
     counts = {topic.name: max(topic.partitions, 0) for topic in seed.topics}
-    await order.until(partial(prepare_return, order, counts))
-    await order.cluster.on_running(sequences.watch_sequences)
+    await order.retry(partial(prepare_return, order, counts))
+    await order.cluster.run_on_running_brokers(sequences.watch_sequences)
     deleted: set[str] = set()
 
     async def delete() -> None:
-        names = await order.on_any(_topic_names)
+        names = await order.run_on_any_broker(_topic_names)
         deleted.update(names)  # before the request, whose response can be lost
-        await order.on_any(_delete_topics, names)
+        await order.run_on_any_broker(_delete_topics, names)
 
-    await order.until(delete)
-    order.cluster.kept(Deleted).names.update(deleted)
-    await order.settle()
-    last_sequences = sequences.merged(await order.cluster.on_running(sequences.read_sequences))
+    await order.retry(delete)
+    order.cluster.singleton(Deleted).names.update(deleted)
+    await order.wait_for_metadata()
+    last_sequences = sequences.merged(await order.cluster.run_on_running_brokers(sequences.read_sequences))
     await plant(Seed(seed.topics), order)
     await sequences.carry_over(order, last_sequences, {})
     return deleted
 
 
-async def _dissolve_groups(order: Order, done: set[str]) -> None:
+async def _dissolve_groups(order: ControlCall, done: set[str]) -> None:
     """Each group once: those whose members have joined again belong to the next test."""
     for node in order.brokers:
-        has_members = await order.on(node, _groups)
+        has_members = await order.run_on(node, _groups)
         # On all brokers: the coordinator can move before the next heartbeat.
-        await order.on_brokers(_note_dissolved, [group_id for group_id, has in has_members.items() if has])
+        await order.run_on_brokers(_note_dissolved, [group_id for group_id, has in has_members.items() if has])
         for group_id in has_members:
             if group_id not in done:
-                await order.on(node, _dissolve, group_id)
+                await order.run_on(node, _dissolve, group_id)
                 done.add(group_id)
 
 
-def _check_deletable(inside: Inside) -> Work[None]:
+def _check_deletable(inside: NodeContext) -> Work[None]:
     """Refuse before anything has changed. A separate controller with this setting refuses only the deletion."""
     if not inside.broker.config.bool("delete.topic.enable") and (names := (yield from _topic_names(inside))):
         raise ControlError(CONFLICT, f"reset would delete the topic {names[0]}, but delete.topic.enable is false")
 
 
-def _topic_names(inside: Inside) -> Work[list[str]]:
+def _topic_names(inside: NodeContext) -> Work[list[str]]:
     yield
     return [name for name in inside.broker.metadata.image.topics.by_name if name not in INTERNAL_TOPICS]
 
 
-def _delete_topics(inside: Inside, names: list[str]) -> Work[None]:
+def _delete_topics(inside: NodeContext, names: list[str]) -> Work[None]:
     if names:
         yield from inside.run(topics.delete_topics(names, if_exists=True))
 
 
-def _note_dissolved(inside: Inside, group_ids: list[str]) -> Work[None]:
+def _note_dissolved(inside: NodeContext, group_ids: list[str]) -> Work[None]:
     inside.broker.groups.dissolved.update(group_ids)
     yield
 
 
-def _groups(inside: Inside) -> Work[dict[str, bool]]:
+def _groups(inside: NodeContext) -> Work[dict[str, bool]]:
     """Whether each has members."""
     yield
     runtime = inside.broker.groups.runtime
@@ -134,7 +134,7 @@ def _groups(inside: Inside) -> Work[dict[str, bool]]:
     return {group_id: not group.is_empty for shard in runtime.shards for group_id, group in shard.groups.items()}
 
 
-def _dissolve(inside: Inside, group_id: str) -> Work[None]:
+def _dissolve(inside: NodeContext, group_id: str) -> Work[None]:
     try:
         is_share = group_of(inside, group_id).type_name == groups.SHARE
         if remove_members(inside, group_id):
@@ -149,16 +149,16 @@ def _dissolve(inside: Inside, group_id: str) -> Work[None]:
             raise
 
 
-def _check_aware(inside: Inside, held_ms: float) -> Work[None]:
+def _check_aware(inside: NodeContext, held_ms: float) -> Work[None]:
     """Raise NotYet until the members know that they are expelled: until then they read on from their positions."""
     yield
-    for group_id, member_id in inside.kept(Presence).unaware(held_ms):
+    for group_id, member_id in inside.singleton(MemberTracker).unaware(held_ms):
         raise NotYet(
             f"member {member_id} of group {group_id} has not joined again since it was expelled. {_HOW_TO_GO_ON}"
         )
 
 
-def _finish(inside: Inside) -> Work[None]:
+def _finish(inside: NodeContext) -> Work[None]:
     yield
     inside.broker.groups.events.clear()
     if "registry" in inside.services and "_schemas" not in inside.broker.metadata.image.topics.by_name:

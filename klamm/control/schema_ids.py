@@ -8,36 +8,36 @@ from klamm.control.errors import NotYet
 from klamm.server.topic_creation import SCHEMAS_TOPIC
 
 if TYPE_CHECKING:
-    from klamm.control.inside import Inside
-    from klamm.control.order import Order
+    from klamm.control.call import ControlCall
+    from klamm.control.node_context import NodeContext
     from klamm.registry.reserved_ids import ReservedIds
     from klamm.registry.service import RegistryService
     from klamm.runtime.steps import Work
 
 
-async def reserve_schema_ids(order: Order) -> None:
+async def reserve_schema_ids(order: ControlCall) -> None:
     """Reserve the ids of all schemas on all brokers, also on those that start later. Call it while clients are held.
 
     If `_schemas` has no leader because its only broker is stopped, its ids are unknown and cannot be reserved.
     """
 
     async def read() -> list[ReservedIds]:
-        used = [ids for ids in await order.on_brokers(_used_ids) if ids is not None]
-        if not used and await order.on_any(_has_primary):
+        used = [ids for ids in await order.run_on_brokers(_used_ids) if ids is not None]
+        if not used and await order.run_on_any_broker(_has_primary):
             raise NotYet("the Schema Registry is loading its schemas")
         return used
 
-    for used in await order.until(read):
-        reserved = order.cluster.kept(type(used))
+    for used in await order.retry(read):
+        reserved = order.cluster.singleton(type(used))
         reserved.update(used)
         await order.cluster.repeat("schema ids", _reserve, reserved)
 
 
-def _registry(inside: Inside) -> RegistryService | None:
+def _registry(inside: NodeContext) -> RegistryService | None:
     return cast("RegistryService | None", inside.services.get("registry"))
 
 
-def _used_ids(inside: Inside) -> Work[ReservedIds | None]:
+def _used_ids(inside: NodeContext) -> Work[ReservedIds | None]:
     yield
     if (registry := _registry(inside)) is None:
         return None
@@ -46,13 +46,13 @@ def _used_ids(inside: Inside) -> Work[ReservedIds | None]:
     return registry.used_ids()
 
 
-def _has_primary(inside: Inside) -> Work[bool]:
+def _has_primary(inside: NodeContext) -> Work[bool]:
     yield
     topic = inside.broker.metadata.image.topics.by_name.get(SCHEMAS_TOPIC)
     return _registry(inside) is not None and topic is not None and topic.partitions[0].leader >= 0
 
 
-def _reserve(inside: Inside, reserved: ReservedIds) -> Work[None]:
+def _reserve(inside: NodeContext, reserved: ReservedIds) -> Work[None]:
     if (registry := _registry(inside)) is not None:
         registry.reserved_ids.update(reserved)
     yield

@@ -11,9 +11,9 @@ from urllib.parse import quote
 from klamm.client import offsets
 from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import partitions_of
+from klamm.control.call import ControlCall
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
-from klamm.control.inside import Inside, per_engine
-from klamm.control.order import Order
+from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.topics import Deleted, NewTopic, create
 from klamm.http.message import Request
 from klamm.kproto import errors
@@ -37,44 +37,46 @@ class Seed(NamedTuple):
     schemas: Sequence[tuple[str, Mapping[str, Any]]] = ()
 
 
-async def plant(seed: Seed, order: Order) -> None:
+async def plant(seed: Seed, order: ControlCall) -> None:
     """A topic that exists stays as it is, and gets no records if it ever had one. Raises ControlError, TimeoutError."""
-    order.cluster.kept(Deleted).names.update(topic.name for topic in seed.topics)
+    order.cluster.singleton(Deleted).names.update(topic.name for topic in seed.topics)
     for topic in seed.topics:
-        await order.until(lambda: _create(order, topic))  # noqa: B023  # awaited here
-    await order.settle()
+        await order.retry(lambda: _create(order, topic))  # noqa: B023  # awaited here
+    await order.wait_for_metadata()
     for subject, body in seed.schemas:
-        await order.until(lambda: order.on_any(_register, subject, body))  # noqa: B023
+        await order.retry(lambda: order.run_on_any_broker(_register, subject, body))  # noqa: B023
     for name, records in seed.records.items():
-        await order.until(lambda: order.on_any(_produce, name, records))  # noqa: B023
+        await order.retry(lambda: order.run_on_any_broker(_produce, name, records))  # noqa: B023
 
 
-async def _create(order: Order, topic: NewTopic) -> None:
+async def _create(order: ControlCall, topic: NewTopic) -> None:
     try:
         await create(order, topic)
     except KafkaError as error:
         if error.code == errors.TOPIC_ALREADY_EXISTS:
-            await order.settle()
-            if (count := await order.on_any(_partition_count, topic.name)) != topic.partitions > 0:
+            await order.wait_for_metadata()
+            if (count := await order.run_on_any_broker(_partition_count, topic.name)) != topic.partitions > 0:
                 log.warning("topic %s exists, and keeps its %d partitions in place of %d", topic[0], count, topic[1])
-        elif error.code == errors.INVALID_REPLICATION_FACTOR and await order.on_any(_may_grow, [*order.cluster.nodes]):
+        elif error.code == errors.INVALID_REPLICATION_FACTOR and await order.run_on_any_broker(
+            _may_grow, [*order.cluster.nodes]
+        ):
             raise NotYet(f"topic {topic.name} waits for more brokers: {error.message}") from None
         else:
             raise ControlError(BAD_ARGUMENT, f"cannot create the topic {topic.name}: {error.message}") from None
 
 
-def _partition_count(inside: Inside, name: str) -> Work[int]:
+def _partition_count(inside: NodeContext, name: str) -> Work[int]:
     return len((yield from inside.run(partitions_of([name]))))
 
 
 @per_engine
-def _may_grow(inside: Inside, own_nodes: list[int]) -> Work[bool]:
+def _may_grow(inside: NodeContext, own_nodes: list[int]) -> Work[bool]:
     """Whether the cluster has controllers that were started elsewhere: then other brokers may be starting, too."""
     yield
     return not set(inside.broker.metadata.log.raft.history.voters.ids) <= set(own_nodes)
 
 
-def _register(inside: Inside, subject: str, body: Mapping[str, Any]) -> Work[None]:
+def _register(inside: NodeContext, subject: str, body: Mapping[str, Any]) -> Work[None]:
     path, headers = f"/subjects/{quote(subject, safe='')}/versions", {"content-type": "application/json"}
     response = yield from waited(inside.services["registry"].respond(Request("POST", path, "", headers, _bytes(body))))
     if response.status >= _SERVER_ERROR:
@@ -88,7 +90,7 @@ def _bytes(body: Mapping[str, Any]) -> bytes:
     return json.dumps(body).encode()
 
 
-def _produce(inside: Inside, name: str, declared: Sequence[NewRecord | dict[str, Any]]) -> Work[None]:
+def _produce(inside: NodeContext, name: str, declared: Sequence[NewRecord | dict[str, Any]]) -> Work[None]:
     partitions = yield from inside.run(partitions_of([name]))
     if any(end.offset for end in (yield from inside.run(offsets.list_offsets(partitions, offsets.LATEST))).values()):
         return
@@ -102,7 +104,7 @@ def _produce(inside: Inside, name: str, declared: Sequence[NewRecord | dict[str,
             raise ControlError(BAD_ARGUMENT, f"record {number} of {name} is refused: {result}")
 
 
-def _encoded(inside: Inside, name: str, declared: Sequence[NewRecord | dict[str, Any]]) -> Work[list[NewRecord]]:
+def _encoded(inside: NodeContext, name: str, declared: Sequence[NewRecord | dict[str, Any]]) -> Work[list[NewRecord]]:
     records = [each for each in declared if isinstance(each, NewRecord)]
     if len(records) == len(declared):
         return records

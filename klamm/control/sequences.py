@@ -17,8 +17,8 @@ from klamm.server.topic_listing import INTERNAL_TOPICS
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control.inside import Inside
-    from klamm.control.order import Order
+    from klamm.control.call import ControlCall
+    from klamm.control.node_context import NodeContext
     from klamm.log.producers.producer_state import ProducerState
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.runtime.steps import Work
@@ -133,12 +133,12 @@ def merged(parts: Iterable[ByTopic]) -> ByTopic:
     return result
 
 
-async def carry_over(order: Order, sequences: ByTopic, restored_offsets: Mapping[PartitionKey, int]) -> None:
+async def carry_over(order: ControlCall, sequences: ByTopic, restored_offsets: Mapping[PartitionKey, int]) -> None:
     """Give `sequences` to the topics with their names: now if a topic exists, and otherwise when it is created.
 
     Call this while clients are held. A broker that restarts gets only the sequences of the topics that exist now.
     """
-    topic_ids = await order.until(lambda: order.on_any(_topic_ids))
+    topic_ids = await order.retry(lambda: order.run_on_any_broker(_topic_ids))
     sequences = {name: {index: _newest(each) for index, each in topic.items()} for name, topic in sequences.items()}
     existing = {
         (topic_ids[name], index): each
@@ -148,7 +148,7 @@ async def carry_over(order: Order, sequences: ByTopic, restored_offsets: Mapping
     }
     missing = {name: topic for name, topic in sequences.items() if name not in topic_ids}
     await order.cluster.repeat("sequences", _carry, _Carried(existing, restored_offsets, order.cluster.clock.time_ms()))
-    await order.cluster.on_running(_await_topics, _newest(missing))
+    await order.cluster.run_on_running_brokers(_await_topics, _newest(missing))
 
 
 def _newest(entries: dict[K, V]) -> dict[K, V]:
@@ -158,32 +158,32 @@ def _newest(entries: dict[K, V]) -> dict[K, V]:
 # -- inside a broker --
 
 
-def watch_sequences(inside: Inside) -> Work[None]:
-    inside.kept(BrokerSequences).watch()
+def watch_sequences(inside: NodeContext) -> Work[None]:
+    inside.singleton(BrokerSequences).watch()
     yield
 
 
-def watcher(inside: Inside) -> Work[BrokerSequences]:
+def watcher(inside: NodeContext) -> Work[BrokerSequences]:
     """Like `watch_sequences`, for a node in this process that is about to be killed: call `read` on the result."""
     yield from watch_sequences(inside)
-    return inside.kept(BrokerSequences)
+    return inside.singleton(BrokerSequences)
 
 
-def read_sequences(inside: Inside) -> Work[ByTopic]:
+def read_sequences(inside: NodeContext) -> Work[ByTopic]:
     yield
-    return inside.kept(BrokerSequences).read()
+    return inside.singleton(BrokerSequences).read()
 
 
-def _topic_ids(inside: Inside) -> Work[dict[str, bytes]]:
+def _topic_ids(inside: NodeContext) -> Work[dict[str, bytes]]:
     yield
     return {name: topic.topic_id for name, topic in inside.broker.metadata.image.topics.by_name.items()}
 
 
-def _carry(inside: Inside, carried: _Carried) -> Work[None]:
-    inside.kept(BrokerSequences).carry(carried)
+def _carry(inside: NodeContext, carried: _Carried) -> Work[None]:
+    inside.singleton(BrokerSequences).carry(carried)
     yield
 
 
-def _await_topics(inside: Inside, missing: ByTopic) -> Work[None]:
-    inside.kept(BrokerSequences).await_topics(missing)
+def _await_topics(inside: NodeContext, missing: ByTopic) -> Work[None]:
+    inside.singleton(BrokerSequences).await_topics(missing)
     yield

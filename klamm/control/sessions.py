@@ -10,11 +10,11 @@ from collections.abc import Hashable
 from typing import TYPE_CHECKING, Any
 
 from klamm.control.errors import NotYet
-from klamm.control.presence import SILENCE_MS, MemberKey, Presence
+from klamm.control.member_tracker import SILENCE_MS, MemberKey, MemberTracker
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 
 if TYPE_CHECKING:
-    from klamm.control.inside import Inside
+    from klamm.control.node_context import NodeContext
     from klamm.coordinators.groups.group_shard import GroupShard
     from klamm.coordinators.runtime.coordinator_runtime import Active
     from klamm.runtime.steps import Work
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 class _Shard:
     """The members and timers of one shard at one moment."""
 
-    def __init__(self, inside: Inside, active: Active[GroupShard], waiting: set[MemberKey]) -> None:
-        self._presence, self._waiting = inside.kept(Presence), waiting
+    def __init__(self, inside: NodeContext, active: Active[GroupShard], waiting: set[MemberKey]) -> None:
+        self._presence, self._waiting = inside.singleton(MemberTracker), waiting
         self._groups, self._loaded_ms = active.shard.groups, active.loaded_ms
         self.timers = active.driver.timers
 
@@ -57,12 +57,12 @@ class _Shard:
         return any(self.is_alive((group.group_id, member_id)) for member_id in missing)
 
 
-def _shards(inside: Inside) -> list[_Shard]:
-    waiting = inside.kept(Presence).waiting()
+def _shards(inside: NodeContext) -> list[_Shard]:
+    waiting = inside.singleton(MemberTracker).waiting()
     return [_Shard(inside, active, waiting) for active in inside.broker.groups.runtime.active if active.shard.groups]
 
 
-def members(inside: Inside) -> Work[dict[MemberKey, bool]]:
+def members(inside: NodeContext) -> Work[dict[MemberKey, bool]]:
     """All members, and whether each is alive."""
     found: dict[MemberKey, bool] = {}
     for shard in _shards(inside):
@@ -71,9 +71,9 @@ def members(inside: Inside) -> Work[dict[MemberKey, bool]]:
     return found
 
 
-def check_known(inside: Inside, by_ms: int) -> Work[None]:
+def check_known(inside: NodeContext, by_ms: int) -> Work[None]:
     """Raises NotYet while a member whose session would end may still be looking for its new coordinator."""
-    waiting, now_ms = inside.kept(Presence).waiting(), inside.broker.clock.monotonic_ms()
+    waiting, now_ms = inside.singleton(MemberTracker).waiting(), inside.broker.clock.monotonic_ms()
     for active in inside.broker.groups.runtime.active:
         if active.shard.groups and now_ms < active.loaded_ms + SILENCE_MS:
             shard = _Shard(inside, active, waiting)
@@ -84,7 +84,7 @@ def check_known(inside: Inside, by_ms: int) -> Work[None]:
             yield
 
 
-def next_deadline_ms(inside: Inside) -> Work[float]:
+def next_deadline_ms(inside: NodeContext) -> Work[float]:
     """The time until the first timer fires that `age` makes older."""
     first_ms = math.inf
     for shard in _shards(inside):
@@ -93,14 +93,14 @@ def next_deadline_ms(inside: Inside) -> Work[float]:
     return first_ms
 
 
-def age(inside: Inside, by_ms: int) -> Work[None]:
+def age(inside: NodeContext, by_ms: int) -> Work[None]:
     for shard in _shards(inside):
         for key in shard.ageing_timers():
             shard.timers.hasten(key, by_ms)
         yield
 
 
-def check_fired(inside: Inside) -> None:
+def check_fired(inside: NodeContext) -> None:
     """Raises NotYet while a timer is due."""
     if any(active.driver.timers.has_due() for active in inside.broker.groups.runtime.active):
         raise NotYet(f"broker {inside.broker.node_id} is removing members")

@@ -1,7 +1,7 @@
 """The controls `snapshot` and `restore`.
 
 A snapshot is a copy of the disks of all nodes, from one moment. `restore` kills the nodes and starts them on copies of
-that. Their clients are held meanwhile, as they remember what the nodes have forgotten: see `remedies.py`.
+that. Their clients are held meanwhile, as they remember what the nodes have forgotten: see `restore_fixups.py`.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
-from klamm.control import remedies, sequences
-from klamm.control.ageing import Aged, remember_ages
+from klamm.control import restore_fixups, sequences
+from klamm.control.advance import Aged, remember_ages
+from klamm.control.call import ControlCall, ControlledCluster, Node
 from klamm.control.client_connections import ClientConnections
 from klamm.control.deletion_report import report_deletion
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.hold import hold_requests, released_at_exit
 from klamm.control.open_transactions import GRACE_MS, abort_transactions, drain_transactions
-from klamm.control.order import Controlled, Node, Order
 from klamm.control.replicas import await_replication
 from klamm.control.schema_ids import reserve_schema_ids
 from klamm.kproto import errors
@@ -60,7 +60,7 @@ class Snapshots:
         self.epochs: dict[TopicPartition, int] = {}
 
 
-async def snapshot(order: Order) -> dict[str, Any]:
+async def snapshot(order: ControlCall) -> dict[str, Any]:
     nodes = await _nodes_in_memory(order, "snapshot")
 
     async def take() -> Snapshot:
@@ -72,38 +72,38 @@ async def snapshot(order: Order) -> dict[str, Any]:
             node.node.log_dirs.checkpoint_log_start_offsets()
             node.node.log_dirs.checkpoint_high_watermarks()
         disks = {node.serving.node_id: node.disk.copy() for node in nodes}
-        return Snapshot(disks, _latest_image(nodes), order.cluster.kept(Aged).ages)
+        return Snapshot(disks, _latest_image(nodes), order.cluster.singleton(Aged).ages)
 
-    taken = order.cluster.kept(Snapshots).taken
+    taken = order.cluster.singleton(Snapshots).taken
     async with released_at_exit(order):
         await _drain(order)
         await hold_requests(order, None)
         await _await_no_transaction(order, nodes)
-        await order.settle()
+        await order.wait_for_metadata()
         await await_replication(order)
-        taken.append(await order.until(take))
+        taken.append(await order.retry(take))
     return {"id": len(taken)}
 
 
-async def restore(order: Order, *, id: int, details: bool = False) -> dict[str, Any]:
-    nodes, kept = await _nodes_in_memory(order, "restore"), order.cluster.kept(Snapshots)
+async def restore(order: ControlCall, *, id: int, details: bool = False) -> dict[str, Any]:
+    nodes, kept = await _nodes_in_memory(order, "restore"), order.cluster.singleton(Snapshots)
     if not 1 <= id <= len(kept.taken):
         ids = f"the ids are 1 to {len(kept.taken)}" if kept.taken else "none has been taken"
         raise ControlError(NOT_FOUND, f"there is no snapshot {id}: {ids}")
     wanted = kept.taken[id - 1]
     stopped = [node for node in nodes if not node.is_ready]
 
-    async def replace_nodes() -> remedies.Known:
+    async def replace_nodes() -> restore_fixups.Known:
         known = await _end_all(order, nodes, connections)
-        remedies.raise_epochs(kept.epochs, known.image, wanted.image)
+        restore_fixups.raise_epochs(kept.epochs, known.image, wanted.image)
         remember_ages(order, wanted.ages)
         for node in nodes:
             node.disk = wanted.disks[node.serving.node_id].copy()
         order.waits_for("the nodes are starting")
         await _start_all(order.cluster, nodes)
         connections.attach(_brokers(nodes))
-        await remedies.continue_metadata(order, known, wanted.image, kept.epochs)
-        await remedies.continue_producers(order, known)
+        await restore_fixups.continue_metadata(order, known, wanted.image, kept.epochs)
+        await restore_fixups.continue_producers(order, known)
         await refusing_fetches.enter_async_context(members.expelled(order))
         return known
 
@@ -116,7 +116,7 @@ async def restore(order: Order, *, id: int, details: bool = False) -> dict[str, 
                 if stopped:
                     await order.uninterrupted(_start_stopped(order, stopped))
                 await _await_no_transaction(order, nodes)
-                members = await remedies.FormerMembers.of(order)
+                members = await restore_fixups.FormerMembers.of(order)
                 await reserve_schema_ids(order)
                 known = await order.uninterrupted(replace_nodes())
         result = {"rejoined_members": await members.await_aware(order)}
@@ -127,49 +127,51 @@ async def restore(order: Order, *, id: int, details: bool = False) -> dict[str, 
     return result | deletion if details else result
 
 
-async def _start_stopped(order: Order, stopped: Sequence[Node]) -> None:
+async def _start_stopped(order: ControlCall, stopped: Sequence[Node]) -> None:
     """Start the stopped nodes on their own data, because only they know some sequences, epochs, members and schema ids.
 
     Their clients are held, so the transactions that the outage has left open are aborted.
     """
     order.waits_for("the stopped nodes are starting")
     await _start_all(order.cluster, stopped)
-    await order.settle()
+    await order.wait_for_metadata()
     await order.require_all_brokers(includes_stopped=True)
     await abort_transactions(order)
 
 
-async def _drain(order: Order) -> None:
+async def _drain(order: ControlCall) -> None:
     """Give open transactions half of the timeout to end, so that the control has the other half."""
     await drain_transactions(order, 500 * order.timeout_s, math.inf)
 
 
-async def _await_no_transaction(order: Order, nodes: Sequence[NodeInMemory]) -> None:
+async def _await_no_transaction(order: ControlCall, nodes: Sequence[NodeInMemory]) -> None:
     """Wait until all transactions have ended. Raises ControlError if one is open."""
 
     async def check() -> None:
         _check_transactions(nodes)
 
-    await order.until(check)
+    await order.retry(check)
 
 
-async def _end_all(order: Order, nodes: Sequence[NodeInMemory], connections: ClientConnections) -> remedies.Known:
+async def _end_all(
+    order: ControlCall, nodes: Sequence[NodeInMemory], connections: ClientConnections
+) -> restore_fixups.Known:
     """Kill all nodes, and return what they knew."""
-    watchers: list[sequences.BrokerSequences] = await order.cluster.on_running(sequences.watcher)
+    watchers: list[sequences.BrokerSequences] = await order.cluster.run_on_running_brokers(sequences.watcher)
 
     async def attempt() -> dict[str, Transaction]:
         _check_transactions(nodes)
-        transactions = remedies.transactions_of(_brokers(nodes))
+        transactions = restore_fixups.transactions_of(_brokers(nodes))
         for broker in _brokers(nodes):
             connections.detach(broker)
         await asyncio.gather(*(order.cluster.end_node(node, is_clean=False) for node in nodes))
         return transactions
 
-    transactions = await order.until(attempt)
-    return remedies.Known(_latest_image(nodes), transactions, sequences.merged(each.read() for each in watchers))
+    transactions = await order.retry(attempt)
+    return restore_fixups.Known(_latest_image(nodes), transactions, sequences.merged(each.read() for each in watchers))
 
 
-async def _nodes_in_memory(order: Order, control: str) -> list[NodeInMemory]:
+async def _nodes_in_memory(order: ControlCall, control: str) -> list[NodeInMemory]:
     """Raises ControlError unless the whole cluster is in the memory of this process."""
     for node_id, node in order.cluster.nodes.items():
         disk = getattr(node, "disk", None)
@@ -195,14 +197,14 @@ def _check_transactions(nodes: Sequence[NodeInMemory]) -> None:
     brokers = _brokers(nodes)
     if any(broker.has_transactions and broker.transactions.runtime.is_loading for broker in brokers):
         raise KafkaError(errors.COORDINATOR_LOAD_IN_PROGRESS)
-    for name, transaction in remedies.transactions_of(brokers).items():
+    for name, transaction in restore_fixups.transactions_of(brokers).items():
         if transaction.is_ending:
             raise NotYet(f"the transaction of {name} has not ended")
         if transaction.state.text == "Ongoing":
             raise ControlError(CONFLICT, f"the transaction of {name} is open: end it, or let it time out with advance")
 
 
-async def _start_all(cluster: Controlled, nodes: Sequence[Node]) -> None:
+async def _start_all(cluster: ControlledCluster, nodes: Sequence[Node]) -> None:
     """Together, as each needs the quorum. Raises ControlError."""
     try:
         async with asyncio.TaskGroup() as starts:

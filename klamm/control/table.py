@@ -14,7 +14,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control.order import Controlled
+    from klamm.control.call import ControlledCluster
 
 TIMEOUT_S: Final = 10.0
 _LAST_STEP_S: Final = 2.0
@@ -22,7 +22,7 @@ _LAST_STEP_S: Final = 2.0
 
 
 class Row(NamedTuple):
-    """`module` has a coroutine with the control's name: it takes an `Order`, and its arguments by keyword.
+    """`module` has a coroutine with the control's name: it takes an `ControlCall`, and its arguments by keyword.
 
     `first`: the argument that needs no name on a command line. `is_exclusive`: it changes the whole cluster, so
     it waits for others that do. `deletes`: it deletes data, so a command must be sure of its cluster.
@@ -54,7 +54,7 @@ CONTROLS: Final[Mapping[str, Row]] = {
     "compact": Row("compaction", "compact a topic now", "topic", deletes=True),
     "move": Row("leaders", "give a partition another leader, or a group another coordinator", "topic"),
     "node": Row("nodes", "kill, stop, start or restart a node", "do"),
-    "advance": Row("ageing", "make all state older", "by", is_exclusive=True, deletes=True),
+    "advance": Row("advance", "make all state older", "by", is_exclusive=True, deletes=True),
     "snapshot": Row("snapshots", "remember the state of the cluster", is_exclusive=True),
     "restore": Row(
         "snapshots",
@@ -84,7 +84,7 @@ def describe(name: str) -> dict[str, Any]:
     return {"summary": CONTROLS[name].summary, "arguments": [*names, "timeout"]}
 
 
-async def call(cluster: Controlled, name: str, arguments: Mapping[str, Any]) -> Any:
+async def call(cluster: ControlledCluster, name: str, arguments: Mapping[str, Any]) -> Any:
     """Run a control. An argument that is None is left out. Raises ControlError.
 
     Every control takes `timeout`, and `cluster_id`, with which it refuses to run on another cluster.

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from klamm.client import configs, offsets, topics
+from klamm.control.call import ControlCall
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
-from klamm.control.inside import Inside, per_engine
-from klamm.control.order import Order
+from klamm.control.node_context import NodeContext, per_engine
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import Work
@@ -32,7 +32,7 @@ class Deleted:
 
 
 async def create_topic(
-    order: Order,
+    order: ControlCall,
     *,
     topic: str,
     partitions: int = 1,
@@ -47,28 +47,30 @@ async def create_topic(
         if error.code == errors.TOPIC_ALREADY_EXISTS:
             raise
         raise ControlError(BAD_ARGUMENT, f"topic {topic} is refused: {error}") from None
-    await order.settle()
+    await order.wait_for_metadata()
     return {"topic": topic, "partitions": partitions}
 
 
-async def create(order: Order, new: NewTopic) -> None:
+async def create(order: ControlCall, new: NewTopic) -> None:
     """Raises KafkaError: TOPIC_ALREADY_EXISTS unless a client has only had it created, empty, after a reset."""
 
     async def attempt() -> None:
         try:
-            await order.on_any(_create, new)
+            await order.run_on_any_broker(_create, new)
         except KafkaError as error:
-            if error.code != errors.TOPIC_ALREADY_EXISTS or new.name not in order.cluster.kept(Deleted).names:
+            if error.code != errors.TOPIC_ALREADY_EXISTS or new.name not in order.cluster.singleton(Deleted).names:
                 raise
-            await order.settle()
-            if not any(await order.on_brokers(_is_automatic, new.name)) or not await order.on_any(_replace, new):
+            await order.wait_for_metadata()
+            if not any(await order.run_on_brokers(_is_automatic, new.name)) or not await order.run_on_any_broker(
+                _replace, new
+            ):
                 raise
 
-    await order.until(attempt)
-    order.cluster.kept(Deleted).names.discard(new.name)
+    await order.retry(attempt)
+    order.cluster.singleton(Deleted).names.discard(new.name)
 
 
-def _create(inside: Inside, new: NewTopic, validate_only: bool = False) -> Work[tuple[int, int]]:
+def _create(inside: NodeContext, new: NewTopic, validate_only: bool = False) -> Work[tuple[int, int]]:
     name, count, factor, config = new
     creation = topics.create_topic(
         name, partitions=count, replication_factor=factor, config=config.items(), validate_only=validate_only
@@ -77,7 +79,7 @@ def _create(inside: Inside, new: NewTopic, validate_only: bool = False) -> Work[
 
 
 @per_engine
-def _is_automatic(inside: Inside, name: str) -> Work[bool]:
+def _is_automatic(inside: NodeContext, name: str) -> Work[bool]:
     yield
     broker = inside.broker
     if name not in broker.metadata.image.topics.by_name or name in broker.topics.creating:
@@ -85,7 +87,7 @@ def _is_automatic(inside: Inside, name: str) -> Work[bool]:
     return name in broker.topics.automatic
 
 
-def _replace(inside: Inside, new: NewTopic) -> Work[bool]:
+def _replace(inside: NodeContext, new: NewTopic) -> Work[bool]:
     """Make the topic the wanted one, unless it has records. It keeps its id if possible, as clients know that."""
     known = (yield from inside.run(topics.list_topics([new.name])))[0].partitions
     ends = yield from inside.run(offsets.list_offsets([(new.name, row.index) for row in known], offsets.LATEST))

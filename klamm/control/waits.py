@@ -14,14 +14,14 @@ from typing import Any, Final
 from klamm.client import groups, offsets
 from klamm.client.operation import FindLeaders, Operation
 from klamm.client.routing import NoSuchPartition, find_topic, partitions_of
+from klamm.control.call import ControlCall
 from klamm.control.consumers import former_topics
 from klamm.control.errors import BAD_ARGUMENT, ClusterError, ControlError, NotYet
 from klamm.control.fetches import Reading, fetched_since, watch_fetches
 from klamm.control.groups import check_stable, epoch_of, group_of, on_coordinator
-from klamm.control.inside import Inside, per_engine
 from klamm.control.lag import explanations, lags_of, partition_names
-from klamm.control.order import Order
-from klamm.control.presence import Presence
+from klamm.control.member_tracker import MemberTracker
+from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.records import committed_reader, count_records
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -35,7 +35,7 @@ _COUNTED_MAX: Final = 10_000
 
 
 async def wait(
-    order: Order,
+    order: ControlCall,
     *,
     group: str | None = None,
     members: int | None = None,
@@ -49,7 +49,7 @@ async def wait(
     if group is not None and given <= {"group", "members", "topic"}:
         return await _wait_until_stable(order, group, members, topic)
     if group is not None and lag is not None and given <= {"group", "lag", "topic"}:
-        return await order.until(lambda: _existing(_check_lag(order, group, lag, topic)))
+        return await order.retry(lambda: _existing(_check_lag(order, group, lag, topic)))
     if topic is not None and given <= {"topic", "records"}:
         return await _wait_for_records(order, topic, 1 if records is None else records)
     if fault is not None and given <= {"fault", "hits"}:
@@ -69,12 +69,12 @@ async def _existing(attempt: Awaitable[dict[str, Any]]) -> dict[str, Any]:
         raise
 
 
-async def _partitions_anywhere(order: Order, topics: Collection[str]) -> set[TopicPartition]:
+async def _partitions_anywhere(order: ControlCall, topics: Collection[str]) -> set[TopicPartition]:
     """Return the partitions of these topics that any broker knows. The others' metadata may be older."""
-    return set().union(*await order.on_brokers(_known_partitions, sorted(topics))) if topics else set()
+    return set().union(*await order.run_on_brokers(_known_partitions, sorted(topics))) if topics else set()
 
 
-def _known_partitions(inside: Inside, topics: list[str]) -> Work[list[TopicPartition]]:
+def _known_partitions(inside: NodeContext, topics: list[str]) -> Work[list[TopicPartition]]:
     def find() -> Operation[list[TopicPartition]]:
         partitions = []
         for name, topic in (yield FindLeaders(topics)).items():
@@ -88,13 +88,13 @@ def _known_partitions(inside: Inside, topics: list[str]) -> Work[list[TopicParti
 
 
 @per_engine
-def _group_type(inside: Inside, group_id: str) -> Work[str]:
+def _group_type(inside: NodeContext, group_id: str) -> Work[str]:
     yield from ()
     return group_of(inside, group_id).type_name
 
 
 @per_engine
-def _subscribed(inside: Inside, group_id: str) -> Work[set[TopicPartition]]:
+def _subscribed(inside: NodeContext, group_id: str) -> Work[set[TopicPartition]]:
     yield from ()
     group, topics = group_of(inside, group_id), inside.broker.metadata.image.topics.by_name
     if group.is_empty or getattr(group, "subscribed_topics", ()) is None:  # classic members need not be consumers
@@ -117,7 +117,7 @@ class _Stable(NamedTuple):
     awaited: set[TopicPartition]
 
 
-async def _wait_until_stable(order: Order, group_id: str, count: int | None, topic: str | None) -> dict[str, Any]:
+async def _wait_until_stable(order: ControlCall, group_id: str, count: int | None, topic: str | None) -> dict[str, Any]:
     if count == 0 and topic is not None:
         raise ControlError(BAD_ARGUMENT, "topic has no effect with members=0: a group without members reads nothing")
 
@@ -137,21 +137,21 @@ async def _wait_until_stable(order: Order, group_id: str, count: int | None, top
         return stable.shown
 
     try:
-        await order.on_brokers(watch_fetches, id(order), True)
-        return await order.until(attempt)
+        await order.run_on_brokers(watch_fetches, id(order), True)
+        return await order.retry(attempt)
     finally:
         with contextlib.suppress(KafkaError, ClusterError):
-            await order.on_brokers(watch_fetches, id(order), False)
+            await order.run_on_brokers(watch_fetches, id(order), False)
 
 
-async def _check_fetched(order: Order, group_id: str, stable: _Stable) -> None:
+async def _check_fetched(order: ControlCall, group_id: str, stable: _Stable) -> None:
     """Raise NotYet unless the members have fetched the partitions for which they have no committed offset."""
     rivals: set[str] = set()
     if stable.shown["type"] == groups.SHARE:
-        missing = {key[1] for key in stable.unplaced}.difference(*await order.on_brokers(_shared, group_id))
+        missing = {key[1] for key in stable.unplaced}.difference(*await order.run_on_brokers(_shared, group_id))
     else:
-        fetched = sum(await order.on_brokers(fetched_since, id(order), stable.changed_ms), Counter())
-        readers = sum(await order.on_brokers(_readers, stable.unplaced), Counter())
+        fetched = sum(await order.run_on_brokers(fetched_since, id(order), stable.changed_ms), Counter())
+        readers = sum(await order.run_on_brokers(_readers, stable.unplaced), Counter())
         missing, rivals = _not_fetched(group_id, stable.unplaced, fetched, readers)
     if not missing:
         return
@@ -188,7 +188,7 @@ def _not_fetched(
 
 
 @per_engine
-def _shared(inside: Inside, group_id: str) -> Work[list[TopicPartition]]:
+def _shared(inside: NodeContext, group_id: str) -> Work[list[TopicPartition]]:
     """The partitions of a share group whose first offset this broker has chosen."""
     yield
     known = inside.broker.shares.partitions if inside.broker.has_shares else []
@@ -196,7 +196,7 @@ def _shared(inside: Inside, group_id: str) -> Work[list[TopicPartition]]:
     return [(partition.topic, partition.index) for partition in loaded]
 
 
-def _stable(inside: Inside, group_id: str, count: int | None, topic: str | None) -> Work[_Stable]:
+def _stable(inside: NodeContext, group_id: str, count: int | None, topic: str | None) -> Work[_Stable]:
     kind = yield from _group_type(inside, group_id)
     described = yield from inside.run(groups.describe_group(group_id, [kind]))
     members = described.members
@@ -237,17 +237,17 @@ def _stable(inside: Inside, group_id: str, count: int | None, topic: str | None)
 
 
 @per_engine
-def _epoch(inside: Inside, group: groups.Group) -> int:
+def _epoch(inside: NodeContext, group: groups.Group) -> int:
     return epoch_of(group_of(inside, group.group_id))
 
 
 @per_engine
-def _check_assigned(inside: Inside, group: groups.Group) -> None:
+def _check_assigned(inside: NodeContext, group: groups.Group) -> None:
     check_stable(group_of(inside, group.group_id))
 
 
 @per_engine
-def _changed_ms(inside: Inside, group_id: str) -> int:
+def _changed_ms(inside: NodeContext, group_id: str) -> int:
     events = inside.broker.groups.events.after(0, group_id)
     return events[-1].time_ms if events else 0
 
@@ -260,13 +260,13 @@ def _by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
 
 
 @per_engine
-def _readers(inside: Inside, keys: set[tuple[str, TopicPartition]]) -> Work[Counter[Reading]]:
+def _readers(inside: NodeContext, keys: set[tuple[str, TopicPartition]]) -> Work[Counter[Reading]]:
     """Count the connected members of this broker's groups that have these client ids and partitions."""
     readers, clients = Counter[Reading](), {key[0] for key in keys}
     for group in [group for shard in inside.broker.groups.runtime.shards for group in shard.groups.values()]:
         if group.type_name != groups.SHARE and any(each.client_id in clients for each in group.members.values()):
             for each in (yield from inside.run(groups.describe_group(group.group_id, [group.type_name]))).members:
-                if inside.kept(Presence).is_connected((group.group_id, each.member_id)):
+                if inside.singleton(MemberTracker).is_connected((group.group_id, each.member_id)):
                     held = [one for one in each.partitions if (each.client_id, one) in keys]
                     readers.update(Reading(each.client_id, one, group.group_id) for one in held)
     return readers
@@ -275,9 +275,9 @@ def _readers(inside: Inside, keys: set[tuple[str, TopicPartition]]) -> Work[Coun
 # -- a lag --
 
 
-async def _check_lag(order: Order, group_id: str, allowed: int, topic: str | None) -> dict[str, Any]:
+async def _check_lag(order: ControlCall, group_id: str, allowed: int, topic: str | None) -> dict[str, Any]:
     if topic is None:
-        topics = set[str]().union(*await order.on_brokers(former_topics, group_id))
+        topics = set[str]().union(*await order.run_on_brokers(former_topics, group_id))
         topics |= await on_coordinator(order, group_id, _topics_read)
     else:
         topics = {topic}
@@ -288,14 +288,14 @@ async def _check_lag(order: Order, group_id: str, allowed: int, topic: str | Non
     raise NotYet(lack if topic is None else f"topic {topic} does not exist")
 
 
-def _topics_read(inside: Inside, group_id: str) -> Work[set[str]]:
+def _topics_read(inside: NodeContext, group_id: str) -> Work[set[str]]:
     """Return the topics in which a group has offsets, or to which its members subscribe."""
     kind = yield from _group_type(inside, group_id)
     committed = yield from inside.run(groups.committed_offsets(group_id, kind))
     return {name for name, _ in (*committed, *(yield from _subscribed(inside, group_id)))}
 
 
-def _lag(inside: Inside, group_id: str, allowed: int, partitions: set[TopicPartition]) -> Work[dict[str, Any]]:
+def _lag(inside: NodeContext, group_id: str, allowed: int, partitions: set[TopicPartition]) -> Work[dict[str, Any]]:
     kind = yield from _group_type(inside, group_id)
     # Offsets come first: a consumer that writes to one of its own topics does so before it commits.
     committed = yield from inside.run(groups.committed_offsets(group_id, kind))
@@ -318,7 +318,7 @@ def _lag(inside: Inside, group_id: str, allowed: int, partitions: set[TopicParti
     return shown
 
 
-def _partitions(inside: Inside, topic: str) -> Work[list[TopicPartition]]:
+def _partitions(inside: NodeContext, topic: str) -> Work[list[TopicPartition]]:
     try:
         return list((yield from inside.run(partitions_of([topic]))))
     except NoSuchPartition as error:
@@ -336,24 +336,24 @@ class _Counted(NamedTuple):
     records: int = 0
 
 
-async def _wait_for_records(order: Order, topic: str, count: int) -> dict[str, Any]:
+async def _wait_for_records(order: ControlCall, topic: str, count: int) -> dict[str, Any]:
     counted = _Counted()
 
     async def attempt() -> dict[str, Any]:
         nonlocal counted
-        counted = await order.on_any(_count, topic, counted)
+        counted = await order.run_on_any_broker(_count, topic, counted)
         shown = {"topic": topic, "records": counted.records}
         if counted.records < count:
             reason = f"topic {topic} has {counted.records} of {count} committed records"
-            if blocked := await order.on_any(_with_open_transactions, list(counted.positions)):
+            if blocked := await order.run_on_any_broker(_with_open_transactions, list(counted.positions)):
                 reason += f"; an open transaction holds back records in {partition_names(blocked)}"
             raise NotYet(reason, shown)
         return shown
 
-    return await order.until(attempt)
+    return await order.retry(attempt)
 
 
-def _count(inside: Inside, topic: str, before: _Counted) -> Work[_Counted]:
+def _count(inside: NodeContext, topic: str, before: _Counted) -> Work[_Counted]:
     partitions = yield from _partitions(inside, topic)
     topic_id = (yield from inside.run(find_topic(topic))).topic_id
     if topic_id != before.topic_id:
@@ -363,7 +363,7 @@ def _count(inside: Inside, topic: str, before: _Counted) -> Work[_Counted]:
     return _Counted(topic_id, reader.positions, before.records + count)
 
 
-def _with_open_transactions(inside: Inside, partitions: list[TopicPartition]) -> Work[list[TopicPartition]]:
+def _with_open_transactions(inside: NodeContext, partitions: list[TopicPartition]) -> Work[list[TopicPartition]]:
     watermarks = yield from inside.run(offsets.list_offsets(partitions, offsets.LATEST))
     stable = yield from inside.run(offsets.list_offsets(partitions, offsets.LATEST, is_committed=True))
     return [one for one in partitions if stable[one].offset < watermarks[one].offset]

@@ -11,20 +11,20 @@ from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from klamm.engine.front import Front
+from klamm.engine.fault_proxy import FaultProxy
 from klamm.engine.installation import log4j_settings
-from klamm.engine.outside import Outside
+from klamm.engine.node_context import KafkaNodeContext
 from klamm.engine.process import JVM_OPTIONS, KafkaProcess, answers_api_versions
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.launch.node import Serving
+from klamm.launch.node import NodeInfo
 from klamm.launch.runner import NodeEnded
 from klamm.runtime.tasks import spawn
 from klamm.server.config.profiles import DEFAULT_HOST
 
 if TYPE_CHECKING:
     from klamm.control.report import Row
-    from klamm.engine.controlled import KafkaControlled
+    from klamm.engine.controlled_cluster import ControlledKafka
     from klamm.engine.machine import Machine
     from klamm.engine.plan import KafkaPlan
     from klamm.kproto.message_summary import TopicNames
@@ -87,14 +87,14 @@ class KafkaNode:
     """Set `machine` before its start. `front`: None for a controller; clients reach it once the node `is_open`."""
 
     machine: Machine
-    controlled: KafkaControlled
+    controlled: ControlledKafka
 
     def __init__(self, planned: KafkaPlan, clock: Clock, names: TopicNames) -> None:
         self.planned, self.plan, self.is_ready, self.is_open = planned, planned.plan, False, False
         local, port = planned.local, planned.proxy_port
-        self.front = Front(local.node_id, port, planned.client_port, clock, names) if port else None
+        self.front = FaultProxy(local.node_id, port, planned.client_port, clock, names) if port else None
         address = f"{DEFAULT_HOST}:{port}" if port else local.address
-        self.serving = Serving(local.node_id, 0, address, local.roles, planned.cluster_id, {})
+        self.serving = NodeInfo(local.node_id, 0, address, local.roles, planned.cluster_id, {})
         self.ended: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self._process: _Process | None = None
         self._watching: asyncio.Task[None] | None = None
@@ -134,7 +134,7 @@ class KafkaNode:
     async def call(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
         if not self.is_ready:
             raise KafkaError(errors.BROKER_NOT_AVAILABLE, f"node {self.serving.node_id} is not running")
-        return await Outside(self).execute(function, arguments)
+        return await KafkaNodeContext(self).execute(function, arguments)
 
     async def leave(self) -> None:
         """Kafka hands over its partitions only when it stops."""

@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.client import acls, configs, groups, quotas, topics, users
 from klamm.client.operation import FindCoordinators, Operation, Send, check
 from klamm.control.baseline import Keep, Kept, kept_kinds, restore_features
+from klamm.control.call import ControlCall
 from klamm.control.deletion_report import report_deletion
 from klamm.control.errors import NotYet
 from klamm.control.hold import hold_requests, released_at_exit
-from klamm.control.order import Order
 from klamm.control.reset import held_for_members
 from klamm.control.seeding import Seed, plant
 from klamm.control.topics import Deleted
-from klamm.engine.outside import Outside, ask, remove_members
+from klamm.engine.node_context import KafkaNodeContext, ask, remove_members
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
@@ -29,7 +29,7 @@ from klamm.runtime.entropy import SystemEntropy
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control.inside import Inside
+    from klamm.control.node_context import NodeContext
     from klamm.runtime.steps import Work
 
 _CLIENT_METRICS, _GROUP = 16, 32
@@ -61,20 +61,20 @@ class _Baseline:
     """Those of `secure`, whose passwords are known."""
 
 
-async def remember(order: Order, *, has_users: bool) -> None:
+async def remember(order: ControlCall, *, has_users: bool) -> None:
     """Create the users of `secure`, and note the state after the start."""
-    baseline = order.cluster.kept(_Baseline)
+    baseline = order.cluster.singleton(_Baseline)
     baseline.has_users = has_users
     if has_users:
         await _run(order, _create_users)
-        await order.settle()
+        await order.wait_for_metadata()
     baseline.state = await _run(order, _state)
-    baseline.features = await order.until(lambda: order.brokers[0].call(Outside.feature_levels, ()))
+    baseline.features = await order.retry(lambda: order.brokers[0].call(KafkaNodeContext.feature_levels, ()))
 
 
-async def reset(order: Order, *, keep: Keep = ()) -> dict[str, Any]:
+async def reset(order: ControlCall, *, keep: Keep = ()) -> dict[str, Any]:
     cluster = order.cluster
-    baseline, seed = cluster.kept(_Baseline), cluster.seed or Seed()
+    baseline, seed = cluster.singleton(_Baseline), cluster.seed or Seed()
     deleted_topics: set[str] = set()
     aborted: set[str] = set()
     expelled: dict[str, int] = {}
@@ -82,20 +82,20 @@ async def reset(order: Order, *, keep: Keep = ()) -> dict[str, Any]:
         await hold_requests(order, None)
         for forget in list(cluster.on_reset.values()):
             await forget(order)
-        await order.settle()
+        await order.wait_for_metadata()
         if "settings" not in kept_kinds(keep):
-            await order.until(lambda: order.on_any(restore_features, baseline.features))
+            await order.retry(lambda: order.run_on_any_broker(restore_features, baseline.features))
         await _run(order, partial(_restore, baseline, kept_kinds(keep)))
         await _run(order, partial(_abort_transactions, aborted))
-        awaited = await order.until(lambda: order.brokers[0].call(_awaited_topics, ()))
+        awaited = await order.retry(lambda: order.brokers[0].call(_awaited_topics, ()))
         await _run(order, partial(_delete_topics, deleted_topics))
-        cluster.kept(Deleted).names.update(deleted_topics)
-        await order.settle()
+        cluster.singleton(Deleted).names.update(deleted_topics)
+        await order.wait_for_metadata()
         if seed.topics:
             await plant(Seed(seed.topics), order)
         if again := {name: count for name, count in awaited.items() if name not in {t.name for t in seed.topics}}:
             await _run(order, partial(_create_topics, again))
-            await order.settle()
+            await order.wait_for_metadata()
         await _run(order, partial(_dissolve_groups, expelled))
         await hold_requests(order, held_for_members(seed))
         # As with klamm, a member that has not joined again by then is not polled, or gone.
@@ -107,12 +107,12 @@ async def reset(order: Order, *, keep: Keep = ()) -> dict[str, Any]:
     return report_deletion(order, "reset", aborted=aborted, topics=deleted_topics, groups=expelled)
 
 
-async def _run(order: Order, operation: Any) -> Any:
+async def _run(order: ControlCall, operation: Any) -> Any:
     """The result of `operation()`, which is repeated after passing errors."""
-    return await order.until(lambda: order.on_any(_result, operation()))
+    return await order.retry(lambda: order.run_on_any_broker(_result, operation()))
 
 
-def _result(inside: Inside, operation: Operation[Any]) -> Work[Any]:
+def _result(inside: NodeContext, operation: Operation[Any]) -> Work[Any]:
     return inside.run(operation)
 
 
@@ -200,7 +200,7 @@ def _delete_topics(deleted: set[str]) -> Operation[None]:
         yield from topics.delete_topics(names, if_exists=True)
 
 
-def _awaited_topics(outside: Outside) -> Work[dict[str, int]]:
+def _awaited_topics(outside: KafkaNodeContext) -> Work[dict[str, int]]:
     """Return the partition counts of the topics that connected consumers would have Kafka create again at once.
 
     Kafka's first response would lack such a topic, after which aiokafka stays without partitions. So the reset creates

@@ -15,7 +15,7 @@ from klamm.control.faults import adopt
 from klamm.control.seeding import plant
 from klamm.engine.choice import AUTO, CONTAINERS, JARS, KafkaChoice
 from klamm.engine.container import Container, engine_is_missing
-from klamm.engine.controlled import KafkaControlled
+from klamm.engine.controlled_cluster import ControlledKafka
 from klamm.engine.installation import Installation
 from klamm.engine.machine import Machine
 from klamm.engine.node import KafkaNode, in_thread
@@ -23,7 +23,7 @@ from klamm.engine.plan import plan_kafka
 from klamm.engine.releases import version_of
 from klamm.kproto.message_summary import TopicNames
 from klamm.kproto.release import KAFKA_VERSION
-from klamm.launch.declared import declared
+from klamm.launch.initial_topics import declared
 from klamm.launch.ports import Ports
 from klamm.launch.runner import Runner
 from klamm.launch.spec import ClusterSpec
@@ -83,11 +83,11 @@ class KafkaRunner(Runner):
             preset is not None and preset.files is not None,
             bool(preset and preset.has_scram_users),
         )
-        cluster = KafkaControlled(self._kafka_nodes, self._clock, is_encrypted=is_encrypted, has_users=has_users)
+        cluster = ControlledKafka(self._kafka_nodes, self._clock, is_encrypted=is_encrypted, has_users=has_users)
         await super().start()
         self.controlled, cluster.seed, order = cluster, self._seed, cluster.order(_SEEDING_S)
         try:
-            await order.settle()
+            await order.wait_for_metadata()
             await cluster.begin()
             if self._seed is not None:
                 await plant(self._seed, order)
@@ -100,7 +100,7 @@ class KafkaRunner(Runner):
         for node in self._kafka_nodes:
             await node.open()
         if (address := self._spec.control_address) is not None:
-            from klamm.control.port import ControlPort
+            from klamm.control.http_api import ControlPort
 
             port = ControlPort(cluster, TcpNetwork(), self.nodes[0].plan.config(), self._spec.http_hosts)
             self._port.push_async_callback(port.close)

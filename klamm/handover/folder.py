@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from klamm.handover.wishes import Design, NewNode, Wishes
+from klamm.handover.options import HandOverOptions, NewNode, TargetCluster
 from klamm.launch.directories import SETTINGS_FILE
 from klamm.launch.own_files import json_object
 from klamm.launch.settings_sources import read_properties
@@ -33,12 +33,12 @@ def addresses_in(listeners: str) -> dict[str, Address]:
     return {name: address for name, address in entries.items() if address is not None}
 
 
-def folder_of(wishes: Wishes, node_id: int) -> Path:
+def folder_of(wishes: HandOverOptions, node_id: int) -> Path:
     return wishes.directory / f"node-{node_id}"
 
 
 def node_of(
-    node_id: int, settings: Mapping[str, str], wishes: Wishes, client_listener: str, registry_port: int | None
+    node_id: int, settings: Mapping[str, str], wishes: HandOverOptions, client_listener: str, registry_port: int | None
 ) -> NewNode:
     """Raises ValueError if the settings do not describe this node."""
     config = folder_of(wishes, node_id) / SETTINGS_FILE
@@ -64,7 +64,7 @@ def node_of(
     )
 
 
-def write(design: Design, wishes: Wishes) -> None:
+def write(design: TargetCluster, wishes: HandOverOptions) -> None:
     """Write the folder. After a kill, `read` finds all nodes or none. Raises ValueError, OSError."""
     if read(wishes, design.cluster_id):
         raise ValueError(f"{wishes.directory} has the files of an earlier run")
@@ -85,7 +85,7 @@ def write(design: Design, wishes: Wishes) -> None:
     _write_index(wishes, index)
 
 
-def read(wishes: Wishes, cluster_id: str | None) -> list[NewNode]:
+def read(wishes: HandOverOptions, cluster_id: str | None) -> list[NewNode]:
     """The nodes of an earlier run, as their files are now; none without one. Raises ValueError, OSError."""
     if not os.path.lexists(wishes.directory) or (
         wishes.directory.is_dir() and set(os.listdir(wishes.directory)) <= {f"{_INDEX}.tmp"}
@@ -109,7 +109,7 @@ def read(wishes: Wishes, cluster_id: str | None) -> list[NewNode]:
     return nodes
 
 
-def _refuse_other_wishes(nodes: list[NewNode], wishes: Wishes) -> None:
+def _refuse_other_wishes(nodes: list[NewNode], wishes: HandOverOptions) -> None:
     """The files decide, so an option that contradicts them would have no effect."""
     brokers = sum(bool(node.address) for node in nodes)
     is_met = {
@@ -137,7 +137,7 @@ def earlier_settings(log_dir: str, cluster_id: str) -> dict[str, str]:
     return {}
 
 
-def forget_old_controllers(nodes: list[NewNode], wishes: Wishes) -> None:
+def forget_old_controllers(nodes: list[NewNode], wishes: HandOverOptions) -> None:
     """Remove their addresses from the files, once they have left: another cluster may get their ports."""
     old = _index(wishes)["old_controllers"]
     for node in nodes:
@@ -149,11 +149,11 @@ def forget_old_controllers(nodes: list[NewNode], wishes: Wishes) -> None:
             write_private(node.config, changed)
 
 
-def _write_index(wishes: Wishes, index: Mapping[str, object]) -> None:
+def _write_index(wishes: HandOverOptions, index: Mapping[str, object]) -> None:
     RealDisk().write_atomic(str(wishes.directory / _INDEX), json.dumps(index, indent=1).encode())
 
 
-def _index(wishes: Wishes) -> dict[str, Any]:
+def _index(wishes: HandOverOptions) -> dict[str, Any]:
     path = wishes.directory / _INDEX
     index = json_object(path.read_bytes()) if path.is_file() else {}
     if not index.keys() >= {"cluster_id", "engine", "nodes", "client_listener", "old_controllers"}:
@@ -161,6 +161,6 @@ def _index(wishes: Wishes) -> dict[str, Any]:
     return index
 
 
-def cluster_of(wishes: Wishes) -> str:
+def cluster_of(wishes: HandOverOptions) -> str:
     """The id of the cluster for which the folder was written."""
     return str(_index(wishes)["cluster_id"])

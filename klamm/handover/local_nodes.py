@@ -9,7 +9,7 @@ import sys
 from typing import Final
 
 from klamm.engine.installation import Installation, log4j_settings
-from klamm.handover.wishes import KAFKA, NewNode, Wishes
+from klamm.handover.options import KAFKA, HandOverOptions, NewNode
 from klamm.kproto.release import KAFKA_VERSION
 from klamm.log.dirs.meta_properties import FILE
 from klamm.server.config.environment import JAAS_FILE
@@ -25,7 +25,7 @@ _HEAP: Final = "1g"
 _JAVA_VARIABLES: Final = ("KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_OPTS")
 
 
-def commands(node: NewNode, wishes: Wishes, cluster_id: str) -> list[str]:
+def commands(node: NewNode, wishes: HandOverOptions, cluster_id: str) -> list[str]:
     """The lines for a shell that format and start the node."""
     if wishes.engine != KAFKA:
         return [shlex.join(["klamm", *arguments]) for arguments in _klamm_arguments(node, cluster_id)]
@@ -37,7 +37,7 @@ def commands(node: NewNode, wishes: Wishes, cluster_id: str) -> list[str]:
     ]
 
 
-def missing_programs(wishes: Wishes) -> list[str]:
+def missing_programs(wishes: HandOverOptions) -> list[str]:
     """Return what `ensure_running` needs and this machine lacks. It downloads nothing."""
     if wishes.engine != KAFKA or wishes.installation is not None:
         return []
@@ -48,7 +48,7 @@ def missing_programs(wishes: Wishes) -> list[str]:
     return []
 
 
-def ensure_running(node: NewNode, wishes: Wishes, cluster_id: str) -> None:
+def ensure_running(node: NewNode, wishes: HandOverOptions, cluster_id: str) -> None:
     """Format and start the node unless it runs. Does not wait for it. Raises ValueError, OSError."""
     folder = node.config.parent
     if detached.is_running(folder / _LOG):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.client import configs
 from klamm.client.cluster import BROKER, ClusterState, PartitionState
 from klamm.client.operation import ANY_BROKER, Operation, Send, check
-from klamm.handover.wishes import KAFKA, KLAMM
+from klamm.handover.options import KAFKA, KLAMM
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest

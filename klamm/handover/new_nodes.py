@@ -18,7 +18,7 @@ from klamm.handover.folder import BOOTSTRAP, addresses_in, folder_of, forget_old
 from klamm.handover.local_nodes import commands, ensure_running, failure
 from klamm.handover.node_access import admit_nodes, check_access, check_quorum, name_handlers
 from klamm.handover.node_settings import PLACE, Settings, inherited
-from klamm.handover.wishes import KAFKA, Design, NewNode, Wishes
+from klamm.handover.options import KAFKA, HandOverOptions, NewNode, TargetCluster
 from klamm.kproto.errors import KafkaError
 from klamm.launch.ports import is_free
 from klamm.server.config.addresses import PORT_MAX, Address, address_text, parse_address
@@ -26,13 +26,21 @@ from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.definitions import UnknownConfigError
 from klamm.server.config.listeners import ADVERTISED, ANY_HOST, CONTROLLER_NAMES, LISTENERS
 from klamm.server.config.profiles import DEFAULT_HOST, DEFAULT_PORT
-from klamm.server.config.unserved import UnservedError
+from klamm.server.config.unsupported import UnsupportedSettingError
 from klamm.server.config.values import ConfigError, split_list
 from klamm.system.machine_name import machine_name
 from klamm.system.tcp import LOOPBACK_HOSTS
 
 __all__ = [
-    "Design", "NewNode", "Wishes", "commands", "design", "ensure_running", "failure", "forget_old_controllers", "read",
+    "HandOverOptions",
+    "NewNode",
+    "TargetCluster",
+    "commands",
+    "design",
+    "ensure_running",
+    "failure",
+    "forget_old_controllers",
+    "read",
     "write",
 ]  # fmt: skip
 
@@ -49,9 +57,9 @@ _REPLICA_COUNTS: Final = {
 """With Kafka's defaults."""
 
 
-def design(client: Client, state: ClusterState, old_ids: Collection[int], wishes: Wishes) -> Design:
+def design(client: Client, state: ClusterState, old_ids: Collection[int], wishes: HandOverOptions) -> TargetCluster:
     """The new nodes for the nodes `old_ids`. It has none if an obstacle leaves nothing to design."""
-    result = Design(state.cluster_id)
+    result = TargetCluster(state.cluster_id)
     old = [node for node in state.nodes if node.node_id in old_ids]
     described = {}
     for node in (node for node in old if BROKER in node.roles):
@@ -89,7 +97,9 @@ def design(client: Client, state: ClusterState, old_ids: Collection[int], wishes
     return result
 
 
-def _nodes(placed: Mapping[int, Settings], hosts: Mapping[int, str], wishes: Wishes, result: Design) -> list[NewNode]:
+def _nodes(
+    placed: Mapping[int, Settings], hosts: Mapping[int, str], wishes: HandOverOptions, result: TargetCluster
+) -> list[NewNode]:
     """The nodes with their last settings. Raises ValueError."""
     for node_id in sorted({int(name.partition(":")[0]) for name in wishes.overrides if ":" in name} - placed.keys()):
         result.refuse(f"--override names node {node_id}, but the new nodes are {', '.join(map(str, placed))}")
@@ -124,7 +134,9 @@ def _client_listener(broker: NodeState, settings: Settings) -> str:
     return next((name for name in names if name in addresses and addresses[name].port == port), names[0])
 
 
-def _roles(brokers: int, controllers: int, has_separate: bool, first_id: int, wishes: Wishes) -> dict[int, list[str]]:
+def _roles(
+    brokers: int, controllers: int, has_separate: bool, first_id: int, wishes: HandOverOptions
+) -> dict[int, list[str]]:
     """The numbers are those of the old cluster."""
     brokers = wishes.brokers or brokers
     separate = controllers * has_separate if wishes.controllers is None else wishes.controllers
@@ -133,7 +145,7 @@ def _roles(brokers: int, controllers: int, has_separate: bool, first_id: int, wi
     return dict(enumerate(roles + [[CONTROLLER]] * separate, first_id))
 
 
-def _hosts(broker: NodeState, count: int, wishes: Wishes) -> list[str]:
+def _hosts(broker: NodeState, count: int, wishes: HandOverOptions) -> list[str]:
     """By default this machine, by the name that the old broker has if it runs here."""
     host = broker.address.rpartition(":")[0].strip("[]")
     hosts = wishes.hosts or [host if _is_here(host) else machine_name()]
@@ -145,7 +157,7 @@ def _is_here(host: str) -> bool:
     return is_free(host, 0)
 
 
-def _check_reach(hosts: Sequence[str], result: Design) -> None:
+def _check_reach(hosts: Sequence[str], result: TargetCluster) -> None:
     remote = [host for host in hosts if not _is_here(host)]
     hidden = [each for each in result.old_controllers if each.rpartition(":")[0].strip("[]") in LOOPBACK_HOSTS]
     if remote and hidden:
@@ -156,7 +168,11 @@ def _check_reach(hosts: Sequence[str], result: Design) -> None:
 
 
 def _place(
-    roles: Mapping[int, list[str]], hosts: Sequence[str], models: Sequence[Settings], wishes: Wishes, result: Design
+    roles: Mapping[int, list[str]],
+    hosts: Sequence[str],
+    models: Sequence[Settings],
+    wishes: HandOverOptions,
+    result: TargetCluster,
 ) -> dict[int, Settings]:
     """The settings of each node: those of an old broker, with its own id, addresses and directories."""
     ports = {host: _ports(host, wishes, result) for host in hosts}
@@ -198,7 +214,7 @@ def _listed(addresses: Mapping[str, Address]) -> str:
     return ",".join(f"{name}://{address_text(*address)}" for name, address in addresses.items())
 
 
-def _ports(host: str, wishes: Wishes, result: Design) -> Iterator[int]:
+def _ports(host: str, wishes: HandOverOptions, result: TargetCluster) -> Iterator[int]:
     """The ports for one machine. Free ones depend on the folder, so a dry run shows those of the real one."""
     is_here = _is_here(host)
     if wishes.is_local and not is_here:
@@ -214,7 +230,7 @@ def _ports(host: str, wishes: Wishes, result: Design) -> Iterator[int]:
         yield min(port, PORT_MAX)
 
 
-def _describe_replicas(placed: Mapping[int, Settings], wishes: Wishes, result: Design) -> None:
+def _describe_replicas(placed: Mapping[int, Settings], wishes: HandOverOptions, result: TargetCluster) -> None:
     """Lower the numbers of replicas that the new brokers cannot have, and name those that use too few of them."""
     brokers = sum(BROKER in settings["process.roles"] for settings in placed.values())
     lowered, single = set(), set()
@@ -237,13 +253,13 @@ def _describe_replicas(placed: Mapping[int, Settings], wishes: Wishes, result: D
         )
 
 
-def _validate(node_id: int, settings: Settings, wishes: Wishes, result: Design) -> None:
+def _validate(node_id: int, settings: Settings, wishes: HandOverOptions, result: TargetCluster) -> None:
     """klamm checks settings as Kafka does. Only Kafka can have plugins, with their classes and settings."""
     checked = {name: text for name, text in settings.items() if not name.startswith("config.providers")}
     try:
         BrokerConfig.load(overrides=checked)
     except ConfigError as error:
-        is_plugin = isinstance(error, UnservedError) or (
+        is_plugin = isinstance(error, UnsupportedSettingError) or (
             isinstance(error, UnknownConfigError) and error.name in wishes.old_settings
         )
         if not (is_plugin and wishes.engine == KAFKA):

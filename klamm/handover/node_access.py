@@ -13,7 +13,7 @@ from klamm.client.acls import Acl, list_acls
 from klamm.client.blocking import Client
 from klamm.client.wire_client import WireClient
 from klamm.handover.folder import addresses_in, earlier_settings
-from klamm.handover.wishes import Design, Wishes
+from klamm.handover.options import HandOverOptions, TargetCluster
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.request import ANONYMOUS
 from klamm.presets.preset import INTERNAL, MECHANISMS, USER, login_settings
@@ -29,7 +29,9 @@ _LOGIN: Final = "listener.name.controller.plain.sasl.jaas.config"
 _TIMEOUT_S: Final = 5.0
 
 
-def hidden_values(names: Sequence[str], shown: Mapping[str, str], wishes: Wishes, design: Design) -> dict[str, str]:
+def hidden_values(
+    names: Sequence[str], shown: Mapping[str, str], wishes: HandOverOptions, design: TargetCluster
+) -> dict[str, str]:
     """The values of the hidden settings `names`. A missing one is an obstacle. `shown`: the broker's other settings."""
     log_dirs = split_list(shown.get("log.dirs", ""))
     known = earlier_settings(log_dirs[0], design.cluster_id) if log_dirs else {}
@@ -49,7 +51,7 @@ def hidden_values(names: Sequence[str], shown: Mapping[str, str], wishes: Wishes
     return {name: known[name] for name in names if name in known}
 
 
-def _accepted_secret(wishes: Wishes, design: Design) -> str:
+def _accepted_secret(wishes: HandOverOptions, design: TargetCluster) -> str:
     """The password of `klamm-node` that a controller accepts; "" if none is known."""
     for secret in filter(None, (wishes.node_secret, *map(stored_secret, wishes.secure_dirs))):
         for address in design.old_controllers:
@@ -64,7 +66,7 @@ def _accepted_secret(wishes: Wishes, design: Design) -> str:
     return ""
 
 
-def _of_preset(shown: Mapping[str, str], needs_super_users: bool, design: Design) -> dict[str, str]:
+def _of_preset(shown: Mapping[str, str], needs_super_users: bool, design: TargetCluster) -> dict[str, str]:
     """The hidden settings of `--secure`; none if the listeners are not those of a preset."""
     if shown.get("inter.broker.listener.name") != INTERNAL:
         return {}
@@ -95,7 +97,7 @@ def name_handlers(settings: dict[str, str]) -> None:
                 settings[each.forms(SERVER_HANDLER)[0]] = handler
 
 
-def check_access(client: Client, settings: Mapping[str, str], wishes: Wishes, design: Design) -> None:
+def check_access(client: Client, settings: Mapping[str, str], wishes: HandOverOptions, design: TargetCluster) -> None:
     """Add an obstacle if the old nodes, which have these settings, would not let a node in."""
     name = split_list(settings[CONTROLLER_NAMES].upper())[0]
     own = addresses_in(settings.get(LISTENERS, "")).get(name)
@@ -123,7 +125,7 @@ def check_access(client: Client, settings: Mapping[str, str], wishes: Wishes, de
         )
 
 
-def check_quorum(controllers: Sequence[Mapping[str, str]], design: Design) -> None:
+def check_quorum(controllers: Sequence[Mapping[str, str]], design: TargetCluster) -> None:
     """Controllers serve only super users until they have the ACLs, for which they must first elect a leader."""
     for settings in controllers if len(controllers) > 1 and not design.obstacles else ():
         if not settings.get(CLASS_NAME):

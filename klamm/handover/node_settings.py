@@ -12,17 +12,17 @@ from klamm.client import configs
 from klamm.client.cluster import ClusterState
 from klamm.engine.releases import numbers_of
 from klamm.handover.node_access import hidden_values
+from klamm.handover.options import KAFKA, KLAMM, HandOverOptions, TargetCluster
 from klamm.handover.releases import first_release
-from klamm.handover.wishes import KAFKA, KLAMM, Design, Wishes
 from klamm.kproto.release import KAFKA_RELEASE
-from klamm.server.config import foreign, no_effect
+from klamm.server.config import no_effect, third_party
 from klamm.server.config.authorizer_settings import ACL_AUTHORIZERS, CLASS_NAME, STANDARD_AUTHORIZER
 from klamm.server.config.definitions import BROKER, BROKER_QUOTA, definitions
 from klamm.server.config.environment import JAAS_FILE
 from klamm.server.config.keys import Required
 from klamm.server.config.listener_settings import prefixed_key
 from klamm.server.config.local_cluster import AUTO_JOIN
-from klamm.server.config.unserved import refusals
+from klamm.server.config.unsupported import refusals
 from klamm.server.config.values import render, split_list
 
 Settings = dict[str, str]
@@ -48,7 +48,10 @@ _STATIC_SOURCE: Final = 4
 
 
 def inherited(
-    described: Mapping[int, Sequence[configs.Setting]], state: ClusterState, wishes: Wishes, design: Design
+    described: Mapping[int, Sequence[configs.Setting]],
+    state: ClusterState,
+    wishes: HandOverOptions,
+    design: TargetCluster,
 ) -> dict[int, Settings]:
     """Old broker -> its settings for a new node, with those of PLACE as they are. `described` has the synonyms."""
     counts = Counter(partition.topic for partition in state.partitions)
@@ -75,7 +78,9 @@ def inherited(
     return result
 
 
-def _own(node_id: int, entries: Sequence[configs.Setting], wishes: Wishes, design: Design) -> dict[str, str | None]:
+def _own(
+    node_id: int, entries: Sequence[configs.Setting], wishes: HandOverOptions, design: TargetCluster
+) -> dict[str, str | None]:
     """What a broker has for itself; None if the value is hidden. Dynamic defaults are in the metadata, and stay."""
     own: dict[str, str | None] = {}
     for entry in entries:
@@ -101,13 +106,13 @@ def _own(node_id: int, entries: Sequence[configs.Setting], wishes: Wishes, desig
     return own
 
 
-def _is_wanted(name: str, text: str | None, wishes: Wishes, design: Design) -> bool:
+def _is_wanted(name: str, text: str | None, wishes: HandOverOptions, design: TargetCluster) -> bool:
     if name in PLACE:
         return True
     key, reason = prefixed_key(name), ""
     if name in definitions(BROKER_QUOTA):
         reason = "it can only be set dynamically"
-    elif key is None and foreign.warning_for(name) != "":
+    elif key is None and third_party.warning_for(name) != "":
         if wishes.engine == KLAMM or name not in wishes.old_settings:
             reason = f"it is not a setting of Kafka {KAFKA_RELEASE}"
     elif wishes.engine == KAFKA and (since := first_release(name, text)) is not None:
@@ -127,7 +132,7 @@ def _names_plugin(name: str, text: str) -> bool:
     return is_class and any(not each.startswith(("org.apache.kafka.", "kafka.")) for each in split_list(text))
 
 
-def _with_absolute_paths(settings: Settings, wishes: Wishes, design: Design) -> Settings:
+def _with_absolute_paths(settings: Settings, wishes: HandOverOptions, design: TargetCluster) -> Settings:
     """A new node has another working directory, and may be on another machine."""
     result = dict(settings)
     for name, path in settings.items():
@@ -148,7 +153,7 @@ def _with_absolute_paths(settings: Settings, wishes: Wishes, design: Design) -> 
     return result
 
 
-def _compare(settings: Mapping[int, Settings], wishes: Wishes, design: Design) -> None:
+def _compare(settings: Mapping[int, Settings], wishes: HandOverOptions, design: TargetCluster) -> None:
     for name in sorted({name for each in settings.values() for name in each} - PLACE - wishes.overrides.keys()):
         values = {node_id: each.get(name, "the default") for node_id, each in settings.items()}
         if len(set(values.values())) > 1:

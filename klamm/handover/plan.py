@@ -12,8 +12,8 @@ from klamm.client.operation import Operation
 from klamm.handover import cordons, members, new_nodes
 from klamm.handover.folder import addresses_in
 from klamm.handover.members import Software, nodes_text
+from klamm.handover.options import HandOverOptions, NewNode, TargetCluster
 from klamm.handover.placement import place
-from klamm.handover.wishes import Design, NewNode, Wishes
 from klamm.kproto.request import TopicPartition
 from klamm.metadata import features
 from klamm.server.config.client_listener import advertised_host
@@ -45,7 +45,7 @@ class Plan:
     levels: Mapping[str, int]
     defaults: Mapping[str, str | None]
     """The dynamic defaults of all brokers."""
-    design: Design
+    design: TargetCluster
     """Its notes and obstacles are those of the whole plan. It has nodes only if their files are still to be written."""
     old: set[int] = field(default_factory=set)
     unknown: set[int] = field(default_factory=set)
@@ -77,12 +77,12 @@ class Plan:
         return self.racks.keys() & (written | features.leaving_ids(self.defaults))
 
 
-def make_plan(client: Client, wishes: Wishes) -> Plan:
+def make_plan(client: Client, wishes: HandOverOptions) -> Plan:
     """Raises KafkaError; ValueError and OSError for the folder."""
     state = client.run(describe_cluster())
     software = members.software_of(client, state, _PROBE_TIMEOUT_S)
     levels, defaults = client.run(members.feature_levels()), client.run(members.default_settings())
-    plan = Plan(state, software, levels, defaults, Design(state.cluster_id))
+    plan = Plan(state, software, levels, defaults, TargetCluster(state.cluster_id))
     if plan.strangers:
         return plan
     plan.nodes = new_nodes.read(wishes, state.cluster_id)

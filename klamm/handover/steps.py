@@ -14,15 +14,15 @@ from klamm.client import configs, membership, topics
 from klamm.client.blocking import BlockingClock, Refused, failure_text
 from klamm.client.cluster import BROKER, ClusterState, QuorumReplica, describe_cluster
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
-from klamm.handover import cordons, folder, members, new_nodes, obstacles, throttle
+from klamm.handover import cordons, folder, members, new_nodes, preflight, throttle
 from klamm.handover.members import counted, nodes_text, partitions_on, serving_brokers
+from klamm.handover.options import KAFKA, HandOverOptions
 from klamm.handover.plan import Plan, bytes_to_copy, make_plan, next_moves, replica_sizes
-from klamm.handover.wishes import KAFKA, Wishes
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 from klamm.metadata import features
-from klamm.system.amounts import duration_text, size_text
+from klamm.system.humanize import duration_text, size_text
 
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
@@ -72,7 +72,7 @@ class HandOver:
         self,
         connect: Callable[[Sequence[str]], Client],
         servers: Sequence[str],
-        wishes: Wishes,
+        wishes: HandOverOptions,
         clock: BlockingClock,
         on_waiting: Callable[[Waiting], None],
         *,
@@ -113,7 +113,7 @@ class HandOver:
                 plan = self.plan = make_plan(self.client, self._wishes)
                 if plan.unknown and plan.is_resumed and not is_dry:
                     raise Waiting(f"no response from {nodes_text(plan.unknown)}", nodes=sorted(plan.unknown))
-                checked = obstacles.before_start(self.client, plan, self._wishes, is_throttled=bool(self._rate))
+                checked = preflight.before_start(self.client, plan, self._wishes, is_throttled=bool(self._rate))
                 return [*checked, *plan.design.obstacles]
             except KafkaError:
                 if self._wishes.is_local and not is_dry:  # the quorum may need these nodes
@@ -178,7 +178,7 @@ class HandOver:
         self._await_members(state)
         targets = self.client.run(next_moves(state, self.plan.racks, self._wishes.replication_factor)).targets
         lacking = bytes_to_copy(targets, self.client.run(replica_sizes(state)))
-        return self.client.run(obstacles.after_joining(self.plan, state, lacking))
+        return self.client.run(preflight.after_joining(self.plan, state, lacking))
 
     def _start_nodes(self, nodes: Sequence[new_nodes.NewNode]) -> None:
         for node in nodes:

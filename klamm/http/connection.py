@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 import h11
 
-from klamm.http.codings import coding_of, inflated
+from klamm.http.content_encoding import coding_of, inflated
 from klamm.http.message import Handler, Request, Response, text_response, with_headers
 from klamm.http.request_head import RefusedError, announced_bytes, has_both_lengths, request_of
 from klamm.http.streamed_body import StreamedBody

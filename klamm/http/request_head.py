@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from klamm.http.codings import CODINGS, coding_of
+from klamm.http.content_encoding import CODINGS, coding_of
 from klamm.http.message import Request
 
 if TYPE_CHECKING:

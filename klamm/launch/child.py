@@ -22,7 +22,7 @@ from typing import Any, Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.launch.logs import configure
-from klamm.launch.node import NodeInProcess, Serving, not_running, result_unless_ended
+from klamm.launch.node import NodeInfo, NodeInProcess, not_running, result_unless_ended
 from klamm.launch.plan import ClusterPlan, NodePlan
 from klamm.launch.runner import NodeEnded, Runner, run_main, serve
 from klamm.launch.spec import ClusterSpec
@@ -40,7 +40,7 @@ _OUTPUT_LINES: Final = 40
 class NodeProcess:
     """A `NodeRunner`. Create it in its event loop. `on_output(name, line)` gets its log, on another thread."""
 
-    serving: Serving
+    serving: NodeInfo
 
     def __init__(
         self,
@@ -126,7 +126,7 @@ class NodeProcess:
             return
         self.is_handed_over |= message["event"] == "handed-over"
         if message["event"] == "serving":
-            self.serving, self.is_ready = Serving(**message["serving"]), True
+            self.serving, self.is_ready = NodeInfo(**message["serving"]), True
         if not self._response.done():
             self._response.set_result(None)
 

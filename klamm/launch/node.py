@@ -21,7 +21,7 @@ from klamm.system.collector import collector_paused
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control.inside import Inside
+    from klamm.control.node_context import NodeContext
     from klamm.launch.plan import NodePlan
     from klamm.launch.runner import NodeRunner
     from klamm.log.dirs.loading import Progress
@@ -37,7 +37,7 @@ log = logging.getLogger(__name__)
 _POLL_S: Final = 0.05
 
 
-class Serving(NamedTuple):
+class NodeInfo(NamedTuple):
     """What a node reports when it serves. `urls`: those of its HTTP services, by name."""
 
     node_id: int
@@ -55,7 +55,7 @@ class NodeInProcess:
     """
 
     node: Node
-    serving: Serving
+    serving: NodeInfo
 
     def __init__(self, plan: NodePlan, progress: Progress | None = None, clock: Clock | None = None) -> None:
         self.plan, self._progress, self._clock = plan, progress, clock
@@ -64,7 +64,7 @@ class NodeInProcess:
         self.ended: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self._ending: asyncio.Future[None] | None = None
         self._services: Mapping[str, HttpService] = {}
-        self._inside: Inside | None = None
+        self._inside: NodeContext | None = None
 
     async def start(self) -> None:
         """Raises ConfigError, LogDirError, StorageError, InvalidMetaProperties, KafkaError, ProtocolError, OSError."""
@@ -135,7 +135,7 @@ class NodeInProcess:
             raise
         urls = {} if services is None else services.urls()
         cluster_id = node.metadata.storage.cluster_id
-        self.serving = Serving(
+        self.serving = NodeInfo(
             node.node_id, os.getpid(), node.bootstrap_servers, sorted(config.roles), cluster_id, urls
         )
         self._services = {} if services is None else services.running
@@ -169,9 +169,9 @@ class NodeInProcess:
     async def call(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
         if self.is_ready:
             if self._inside is None:
-                from klamm.control.inside import Inside
+                from klamm.control.node_context import NodeContext
 
-                self._inside = Inside(self.node.broker, self._services)
+                self._inside = NodeContext(self.node.broker, self._services)
             return await result_unless_ended(self._inside.execute(function, arguments).future(), self)
         raise not_running(self)
 

@@ -152,7 +152,7 @@ def plan_cluster(
     )
     seed = None
     if spec.topics or spec.seed is not None or environ.get(CREATE_TOPICS, "").strip():
-        from klamm.launch.declared import declared
+        from klamm.launch.initial_topics import declared
 
         seed, common = declared(spec, environ), common._replace(holds_clients=True)
     if spec.brokers is None:

@@ -18,8 +18,8 @@ from klamm.server.config.profiles import DEFAULT_HOST
 from klamm.system.collector import collector_paused
 
 if TYPE_CHECKING:
-    from klamm.control.order import Controlled
-    from klamm.launch.node import Serving
+    from klamm.control.call import ControlledCluster
+    from klamm.launch.node import NodeInfo
     from klamm.launch.plan import ClusterPlan, NodePlan
 
 _LEAVE_TIMEOUT_S: Final = 10.0
@@ -50,7 +50,7 @@ class NodeRunner(Protocol):
 
     plan: NodePlan
     is_ready: bool
-    serving: Serving
+    serving: NodeInfo
     """The report of its last start."""
     ended: asyncio.Future[str]
     """Resolved when this run has ended: with the reason, or with "" if nothing went wrong."""
@@ -78,7 +78,7 @@ class Runner:
         """`has_controls`: the caller uses them, also if the spec has no port for them."""
         self._has_controls = has_controls or plan.spec.control is not False
         self.control_url = ""
-        self.controlled: Controlled | None = None
+        self.controlled: ControlledCluster | None = None
         """After the start, if the cluster has controls."""
         self.plan, self.nodes = plan, list(nodes)
         self.preset = plan.preset
@@ -111,7 +111,7 @@ class Runner:
                 start.cancel()
             await asyncio.gather(*starts, return_exceptions=True)
         if self._has_controls or self.plan.seed is not None or (self.plan.spec.faults and len(self.nodes) > 1):
-            from klamm.launch.controlling import open_port, take_control
+            from klamm.launch.control_setup import open_port, take_control
 
             self.controlled = await take_control(self.plan, self.nodes, has_controls=self._has_controls)
             if self.plan.spec.control is not False:
@@ -119,7 +119,7 @@ class Runner:
 
     async def open_private_port(self) -> str:
         """A control port on this machine with a secret in its URL, which it returns."""
-        from klamm.launch.controlling import open_port
+        from klamm.launch.control_setup import open_port
 
         assert self.controlled is not None
         return await open_port(self.plan, self.nodes, self.controlled, self._port, is_private=True)

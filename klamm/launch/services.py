@@ -15,7 +15,7 @@ from klamm.server.config.values import ConfigError
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.http.other_sites import Sites
+    from klamm.http.cors import Sites
     from klamm.launch.plan import NodePlan
     from klamm.launch.ports import Ports
     from klamm.runtime.network import Network
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from klamm.server.service import Service
 
 
-class Surroundings(NamedTuple):
+class ServiceContext(NamedTuple):
     """What a new service gets. `services` has those of earlier rows that are switched on, by name."""
 
     broker: Broker
@@ -50,30 +50,30 @@ class ServiceRow(NamedTuple):
     """`name`: the field of the spec, and the key in the ready file. `home`: the path of its URL there."""
 
     name: str
-    new: Callable[[Surroundings], HttpService]
+    new: Callable[[ServiceContext], HttpService]
     home: str = ""
 
 
-def _new_registry(surroundings: Surroundings) -> HttpService:
+def _new_registry(surroundings: ServiceContext) -> HttpService:
     from klamm.registry.service import RegistryService
 
     return RegistryService(surroundings.broker, surroundings.network, surroundings.registries, surroundings.own_headers)
 
 
-def _new_rest(surroundings: Surroundings) -> HttpService:
+def _new_rest(surroundings: ServiceContext) -> HttpService:
     from klamm.rest.service import RestService
 
     registry = surroundings.services.get("registry")
     return RestService(surroundings.broker, surroundings.network, None if registry is None else registry.respond)
 
 
-def _new_metrics(surroundings: Surroundings) -> HttpService:
+def _new_metrics(surroundings: ServiceContext) -> HttpService:
     from klamm.metrics.service import MetricsService
 
     return MetricsService(surroundings.broker, surroundings.services)
 
 
-def _new_console(surroundings: Surroundings) -> HttpService:
+def _new_console(surroundings: ServiceContext) -> HttpService:
     from klamm.console.service import PASSWORD_VARIABLE, ConsoleService
 
     return ConsoleService(
@@ -115,13 +115,13 @@ class HttpServices:
         self.running: dict[str, HttpService] = {}
 
     def new(self, broker: Broker, network: Network) -> list[Service]:
-        from klamm.http.other_sites import Sites
+        from klamm.http.cors import Sites
         from klamm.server.http_services import HttpPort
 
         plan, services = self._plan, self.running
         access, to_peers = _protected(broker, network, plan.environ)
         sites = Sites(plan.http_origins, plan.http_hosts)
-        surroundings = Surroundings(
+        surroundings = ServiceContext(
             broker, to_peers, {}, self._registries, self._consoles, plan.console_remote, access, sites, plan.environ
         )
         for row in SERVICES:

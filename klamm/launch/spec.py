@@ -114,7 +114,7 @@ class ClusterSpec(NamedTuple):
         if self.console_remote and self.console is False and self.http is False:
             raise ValueError("--console-remote requires --console or --http")
         if self.http_origins or self.http_hosts:
-            from klamm.http.other_sites import Sites
+            from klamm.http.cors import Sites
 
             Sites(self.http_origins, self.http_hosts)
             if not self.services and (self.http_origins or self.control is False):
@@ -128,7 +128,7 @@ class ClusterSpec(NamedTuple):
         self.feature_levels()
         _ = self.control_address
         if self.topics:
-            from klamm.launch.declared import parse_topic
+            from klamm.launch.initial_topics import parse_topic
 
             for text in self.topics:
                 parse_topic(text)

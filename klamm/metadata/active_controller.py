@@ -14,7 +14,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, info
 from klamm.kproto.metadata_records import NoOpRecord
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision, Driver, SetTimer
+from klamm.log.state_machine import Decision, Driver, SetTimer
 from klamm.metadata.controller.activation import activate
 from klamm.metadata.controller.commands import Command, Commands
 from klamm.metadata.controller.controller import Controller, ControllerSettings

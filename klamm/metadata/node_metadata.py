@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata import features
 from klamm.metadata.active_controller import Activation, ActiveController, not_controller
 from klamm.metadata.controller.controller import ControllerSettings

@@ -16,7 +16,7 @@ from klamm.log.dirs.directories import write_identity
 from klamm.log.dirs.leftovers import parse_name
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.dirs.meta_properties import MetaProperties
-from klamm.log.dirs.survey import has_records
+from klamm.log.dirs.scan import has_records
 from klamm.log.disk.log_dir import LogDir
 from klamm.log.partition import partition_metadata
 from klamm.metadata import features

@@ -7,7 +7,7 @@ from functools import partial
 from importlib.resources import files
 from typing import TYPE_CHECKING, Final, cast
 
-from klamm.http.codings import GZIP, accepts_gzip, gzip_stream
+from klamm.http.content_encoding import GZIP, accepts_gzip, gzip_stream
 from klamm.http.message import Response, text_response
 from klamm.metrics.broker_metrics import BrokerMetrics
 from klamm.metrics.controller_metrics import ControllerMetrics

@@ -1,7 +1,7 @@
 """Replays a trace: sends its requests in order to another server, and compares the responses with the recorded ones.
 
 A request is sent when all responses have arrived that had arrived before the recorded one. Values created by the server
-are mapped (`variables.py`); then responses are compared in the normal form (`normal.py`).
+are mapped (`variables.py`); then responses are compared in the normal form (`normalize.py`).
 
 Recorded SASL exchanges are left out if the replay logs in by itself, or if the server has no SASL.
 """
@@ -20,9 +20,9 @@ from klamm.kproto.message_summary import TopicNames, errors_in
 from klamm.kproto.schema import Message
 from klamm.proxy import trace as kinds
 from klamm.proxy.addresses import Address, endpoints, has_addresses
-from klamm.proxy.comparing import ABSENT, walk
+from klamm.proxy.comparison import ABSENT, walk
 from klamm.proxy.exchange import DecodedResponse, Exchange, read_exchange
-from klamm.proxy.normal import Json, Names, normal_form
+from klamm.proxy.normalize import Json, Names, normal_form
 from klamm.proxy.replay_connection import ReplayConnection
 from klamm.proxy.secrets import hide_secrets, may_have_secrets
 from klamm.proxy.trace import Event, Trace

@@ -12,7 +12,7 @@ from klamm.kproto import records
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.message_summary import TopicNames, topic_of
 from klamm.kproto.schema import ZERO_UUID, Field, Message, Struct
-from klamm.proxy.normal import UNORDERED
+from klamm.proxy.normalize import UNORDERED
 from klamm.tuples import NamedTuple
 
 _BY_GROUP, _BY_PARTITION, _EVERYWHERE = "group", "partition", ""

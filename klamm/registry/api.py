@@ -9,7 +9,7 @@ from klamm.http.message import Request, Response
 from klamm.http.routes import InvalidPathError, Routes
 from klamm.kproto import errors as kafka_errors
 from klamm.kproto.errors import KafkaError
-from klamm.log.machine import BatchTooLargeError
+from klamm.log.state_machine import BatchTooLargeError
 from klamm.registry.call import Call, split_context
 from klamm.registry.errors import (
     FORWARDING_FAILED,

@@ -6,7 +6,7 @@ from hashlib import md5
 from typing import TYPE_CHECKING, Any, Final
 from uuid import UUID
 
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.registry import errors
 from klamm.registry.errors import RegistryError, subject_not_found
 from klamm.registry.records import RegistryRecord, association_record

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.registry import associations, deletion, queries, scopes
 from klamm.registry.avro_tags import with_tags
 from klamm.registry.call import Call

@@ -7,7 +7,7 @@ from dataclasses import replace
 from itertools import product
 from typing import TYPE_CHECKING, Any
 
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.registry import errors
 from klamm.registry.errors import RegistryError, invalid_schema, not_permitted, schema_not_found, subject_not_found
 from klamm.registry.levels import incompatibilities

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.log.machine import Driver
+from klamm.log.state_machine import Driver
 from klamm.registry.errors import SCHEMA_TOO_LARGE, RegistryError
 from klamm.registry.operations import Operations, Result
 from klamm.registry.records import RegistryRecord

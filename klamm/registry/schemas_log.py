@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import Record, batches, build_batch, iter_records
-from klamm.log.machine import BatchTooLargeError
+from klamm.log.state_machine import BatchTooLargeError
 from klamm.registry.records import RegistryRecord, decode_record
 
 if TYPE_CHECKING:

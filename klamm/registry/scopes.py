@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.registry import errors
 from klamm.registry.errors import RegistryError, not_permitted, subject_not_found
 from klamm.registry.records import RegistryRecord, clear_subject_record, config_record, mode_record

@@ -9,7 +9,7 @@ from weakref import WeakSet
 from klamm.runtime.advances import Advances
 from klamm.runtime.io_thread import IoThread, NewIo, ThreadIo, new_thread_io
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Steps
+from klamm.runtime.steps import Scheduler
 from klamm.runtime.timers import Timers
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ class Runtime:
         self.clock = clock
         self._kafka_timers: Timers[_KafkaTimer, Callable[[], None]] = Timers(kafka_clock or clock, _call)
         self.kafka_clock = KafkaClock(kafka_clock or clock, self._kafka_timers)
-        self.steps = Steps(clock)
+        self.steps = Scheduler(clock)
         self._new_io = new_io
         self._all_threads: WeakSet[IoThread] = WeakSet()
         self._threads: dict[str, IoThread] = {}

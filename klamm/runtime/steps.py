@@ -31,7 +31,7 @@ LANE_MS: Final = 8.0
 """The limits of a lane in one turn. Time counts too, as a step may wait for a busy disk."""
 
 
-class Steps:
+class Scheduler:
     """Executes the work of one node: the first step at once, further steps of all works in turn."""
 
     def __init__(self, clock: Clock) -> None:
@@ -103,12 +103,12 @@ class Steps:
 class Scope:
     """The work of an owner that may stop before its node does, such as a service."""
 
-    def __init__(self, steps: Steps) -> None:
+    def __init__(self, steps: Scheduler) -> None:
         self._steps = steps
         self.is_closed = False
 
     def begin(self, work: Work[R]) -> R | Reply[R]:
-        """See `Steps.begin`."""
+        """See `Scheduler.begin`."""
         return self._steps.begin(work, self)
 
     def close(self) -> None:
@@ -121,7 +121,7 @@ class _Long(Generic[R]):
 
     __slots__ = ("reply", "scope", "steps", "work")
 
-    def __init__(self, steps: Steps, scope: Scope | None, work: Work[R]) -> None:
+    def __init__(self, steps: Scheduler, scope: Scope | None, work: Work[R]) -> None:
         self.steps, self.scope, self.work = steps, scope, work
         self.reply: Reply[R] = Reply()
 
@@ -155,7 +155,7 @@ class Lane:
     yields a reply, the lane waits for it. Its exception goes to the caller or the event loop; later works continue.
     """
 
-    def __init__(self, steps: Steps) -> None:
+    def __init__(self, steps: Scheduler) -> None:
         self._steps = steps
         self._works: deque[Iterator[Reply[None] | None]] = deque()
         self._is_active = False

@@ -19,7 +19,7 @@ from klamm.server.network.call import serve_on_controller
 from klamm.server.network.controller_channel import ControllerChannel
 from klamm.server.producer_ids import ProducerIds
 from klamm.server.replication.replicas import Replicas
-from klamm.server.replication.replication_context import ReplicationPorts
+from klamm.server.replication.replication_context import ReplicationDependencies
 from klamm.server.replication.transaction_partitions import TransactionPartitions
 from klamm.server.replication.transaction_verification import Retries, TransactionVerification
 from klamm.server.security.new_policies import new_policies
@@ -81,7 +81,7 @@ def _add_broker_parts(broker: Broker, channels: Channels) -> None:
         session_ms=config.int("broker.session.timeout.ms"),
         registration_timeout_ms=config.int("initial.broker.registration.timeout.ms"),
     )
-    ports = ReplicationPorts(channels, broker.controller, lambda: lifecycle.broker_epoch)
+    ports = ReplicationDependencies(channels, broker.controller, lambda: lifecycle.broker_epoch)
     broker.replicas = Replicas(config.node_id, broker.log_dirs, broker.settings, ports)
     lifecycle.applied_offset = lambda: broker.replicas.applied_offset(metadata.current_offset)
     broker.version_limits = config.version_limits
@@ -129,10 +129,13 @@ def _add_coordinators(broker: Broker, brokers: BrokerChannels) -> None:
 
     def new_transactions() -> TransactionCoordinator:
         # Imported when there are transactions.
-        from klamm.coordinators.transactions.transaction_coordinator import CoordinatorPorts, TransactionCoordinator
+        from klamm.coordinators.transactions.transaction_coordinator import (
+            CoordinatorDependencies,
+            TransactionCoordinator,
+        )
         from klamm.coordinators.transactions.transaction_settings import transaction_settings
 
-        ports = CoordinatorPorts(
+        ports = CoordinatorDependencies(
             lambda: partition_count(TRANSACTION_STATE_TOPIC, "transaction.state.log.num.partitions"),
             lambda: metadata.image,
             broker.producer_ids.next,

@@ -19,7 +19,7 @@ from klamm.server.security.permissions import CLUSTER, Operation, Resource
 from klamm.server.service import Service
 
 if TYPE_CHECKING:
-    from klamm.http.other_sites import Sites
+    from klamm.http.cors import Sites
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.runtime.clock import Clock
     from klamm.runtime.network import Network

@@ -21,7 +21,7 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition
-    from klamm.log.dirs.survey import Survey
+    from klamm.log.dirs.scan import DirectoryScan
     from klamm.metadata.image.partition import PartitionRegistration
     from klamm.server.broker import Broker
     from klamm.server.broker_lifecycle import BrokerLifecycle
@@ -59,7 +59,7 @@ class LostData:
         self._log_dirs.disk.write_atomic(self._marker, b"")
         self._markers.append(self._marker)
 
-    def check(self, survey: Survey) -> None:
+    def check(self, survey: DirectoryScan) -> None:
         """Raises StorageError if the start would lose records. The metadata must be complete. Writes nothing."""
         replicas = list(self._missing())  # all: no log is open yet
         if lost := {replica.key for replica in replicas if self._is_lost(replica, self._node_id)}:
@@ -173,7 +173,7 @@ class LostData:
             f"{way_back}. To go on with empty partitions, {self._how_to_accept()}"
         )
 
-    def _check_metadata(self, survey: Survey) -> None:
+    def _check_metadata(self, survey: DirectoryScan) -> None:
         """Refuse to set partitions aside because the metadata has lost records."""
         image, own = self._broker.metadata.image, self._metadata_log
         unknown = [key for key in survey.present if key[0] not in image.topics.by_name]
@@ -193,7 +193,7 @@ class LostData:
     def _synced_metadata_offset(self) -> int:
         return self._metadata_log.log_dir.read_checkpoint(checkpoint.RECOVERY_POINT).get((METADATA_TOPIC, 0), 0)
 
-    def _check_case(self, survey: Survey) -> None:
+    def _check_case(self, survey: DirectoryScan) -> None:
         """Refuse a directory that was copied from a file system which tells `Pay-0` from `pay-0`."""
         topics = self._broker.metadata.image.topics.by_name
         for plan in survey.plans:

@@ -343,7 +343,7 @@ class Node:
 
     async def _await_hand_over(self) -> None:
         with importing():
-            from klamm.server.leaving import await_removal
+            from klamm.server.decommission import await_removal
 
         if not await await_removal(self.broker, self._to_controllers):
             self._leaving = None

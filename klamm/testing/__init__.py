@@ -8,8 +8,9 @@
 `async with` works, too. `Cluster(brokers=3)` has three nodes, and each can be killed and restarted. The pytest plugin
 has the fixtures `klamm_cluster`, `klamm_module_cluster` and `klamm_session_cluster`, and the marker `klamm`.
 
-Begin with `cluster.py`. `background.py` runs the nodes beside the test, and `host.py` moves that to a child process.
-`threads.py` serves async tests, `forks.py` forked children, and `logs.py` keeps the brokers out of the test's log.
+Begin with `cluster.py`. `cluster_thread.py` runs the nodes beside the test, and `cluster_process.py` moves that to a
+child process. `threads.py` serves async tests, `forks.py` forked children, and `logs.py` keeps the brokers out of the
+test's log.
 """
 
 import sys

@@ -26,7 +26,7 @@ from klamm.server.config.profiles import TEST
 from klamm.system import real_time
 from klamm.system.calls import SYSTEM
 from klamm.testing import fake_files
-from klamm.testing.background import TIMEOUT_S, Background, NodeStatus
+from klamm.testing.cluster_thread import TIMEOUT_S, ClusterThread, NodeStatus
 from klamm.testing.controls import Controls, overridable
 from klamm.testing.faults import Fault as Fault
 from klamm.testing.imports import when_imported
@@ -36,7 +36,7 @@ from klamm.testing.threads import in_background, on_cancel
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
     from klamm.engine.choice import KafkaChoice
-    from klamm.testing.host import Host
+    from klamm.testing.cluster_process import ClusterProcess
 
 _SETTLE_PARTITION_S: Final = 0.05
 """Added for each partition that a broker has to create, for busy machines."""
@@ -54,7 +54,7 @@ class InvalidArgumentError(ClusterError, ValueError):
 class ClusterNode:
     """One node of a running cluster. It keeps its ports and its data when it is restarted."""
 
-    def __init__(self, background: Background | Host, node: NodeStatus) -> None:
+    def __init__(self, background: ClusterThread | ClusterProcess, node: NodeStatus) -> None:
         self.node_id = node.serving.node_id
         self.roles = tuple(node.plan.roles)
         """`broker`, `controller`, or both."""
@@ -208,7 +208,7 @@ class Cluster(Controls):
             raise InvalidArgumentError(str(error)) from None
         self._spec = self._spec._replace(features=dict(self._spec.features))  # any mapping; a child gets it pickled
         self._process = process
-        self._background: Background | Host | None = None
+        self._background: ClusterThread | ClusterProcess | None = None
         self._owner = 0
         """The process that has started the cluster."""
         self._nodes: dict[int, ClusterNode] = {}
@@ -234,7 +234,7 @@ class Cluster(Controls):
             raise ClusterError("data_dir and secure need real files, which pyfakefs has replaced: omit process=False")
         return False
 
-    def _running(self) -> Background | Host:
+    def _running(self) -> ClusterThread | ClusterProcess:
         if self._background is None:
             raise ClusterError("the cluster is not running: use it in a `with` block, or call start() first")
         return self._background
@@ -317,11 +317,11 @@ class Cluster(Controls):
             fake_files.prepare()
             when_imported(fake_files.PATCHER_MODULE, fake_files.prepare)
             when_imported("time_machine", real_time.bypass_python)
-            runner_class: type[Background | Host] = Background
+            runner_class: type[ClusterThread | ClusterProcess] = ClusterThread
             if self._needs_host():
-                from klamm.testing.host import Host
+                from klamm.testing.cluster_process import ClusterProcess
 
-                runner_class = Host
+                runner_class = ClusterProcess
             with fake_files.paused():
                 background = runner_class(self._spec, as_processes=bool(self._process), kafka=self._kafka)
             self._background = background
@@ -469,7 +469,7 @@ class Cluster(Controls):
                 real_time.sleep(_POLL_S)
 
 
-_RUNNING: Final = WeakKeyDictionary["Background | Host", int]()
+_RUNNING: Final = WeakKeyDictionary["ClusterThread | ClusterProcess", int]()
 """The running clusters, each with the id of the process that has started it."""
 
 
@@ -525,6 +525,6 @@ def _patched_by_greenlets() -> set[str]:
     return {*by_gevent, *getattr(sys.modules.get("eventlet.patcher"), "already_patched", ())}
 
 
-def _real_files(background: Background | Host) -> contextlib.AbstractContextManager[None]:
+def _real_files(background: ClusterThread | ClusterProcess) -> contextlib.AbstractContextManager[None]:
     """For work of the cluster's thread in which Python's own modules use files or start processes."""
-    return fake_files.paused() if isinstance(background, Background) else contextlib.nullcontext()
+    return fake_files.paused() if isinstance(background, ClusterThread) else contextlib.nullcontext()

@@ -16,16 +16,16 @@ from klamm.control.errors import ClusterError, ControlError
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from klamm.testing.background import Background
-    from klamm.testing.host import Host
+    from klamm.testing.cluster_process import ClusterProcess
+    from klamm.testing.cluster_thread import ClusterThread
 
 _OPEN_S: Final = 5.0
 _RESPONSE_S: Final = 30.0
 """A control responds this long after its own timeout at the latest."""
-_urls: Final = WeakKeyDictionary["Background | Host", str]()
+_urls: Final = WeakKeyDictionary["ClusterThread | ClusterProcess", str]()
 
 
-def open_port(background: Background | Host) -> None:
+def open_port(background: ClusterThread | ClusterProcess) -> None:
     """Open the port of a cluster before a fork, unless that has been tried before. `call` reports a failure."""
     if background not in _urls:
         _urls[background] = ""
@@ -33,7 +33,7 @@ def open_port(background: Background | Host) -> None:
             _urls[background] = background.open_private_port(_OPEN_S)
 
 
-def call(background: Background | Host, name: str, arguments: Mapping[str, Any]) -> Any:
+def call(background: ClusterThread | ClusterProcess, name: str, arguments: Mapping[str, Any]) -> Any:
     """Run a control from a forked child. Raises ClusterError, and ControlError as the control does."""
     from http.client import HTTPConnection, HTTPException
     from urllib.parse import urlsplit

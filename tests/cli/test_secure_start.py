@@ -18,7 +18,7 @@ from cryptography import x509
 from klamm.cli.start import describe_clients
 from klamm.client.sasl_login import SaslLogin
 from klamm.client.wire_client import WireClient
-from klamm.control.port import ControlPort
+from klamm.control.http_api import ControlPort
 from klamm.kproto.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
     AlterUserScramCredentialsResponse,

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from klamm.console.guard import Guard
+from klamm.http.cors import Sites
 from klamm.http.message import Request, Response
-from klamm.http.other_sites import Sites
 from tests.console.running import Console
 
 PAGES = Path(__file__).parents[2] / "klamm/console/pages"

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from klamm.control.inside import Inside
+from klamm.control.node_context import NodeContext
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.server.network.dispatch import Dispatcher
@@ -63,7 +63,7 @@ def test_forwarded_requests_faults_events_and_stopped_nodes():
         assert cluster.report()["text"].endswith("nodes that are not running: 2")
 
 
-def warn(inside: Inside, text):
+def warn(inside: NodeContext, text):
     logging.getLogger("klamm.server").warning("%s", text)
     yield
 

@@ -37,7 +37,7 @@ from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.kproto.messages.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
 from klamm.kproto.metadata_records import RegisterBrokerRecord
 from klamm.kproto.records import Record, build_batch
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.runtime.steps import waited
 from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
@@ -314,8 +314,8 @@ def register_broker(cluster, node_id):
         yield from waited(inside.broker.metadata.execute(lambda: Decision(None, [record])))
 
     async def control(order):
-        await order.on_any(work)
-        await order.settle()
+        await order.run_on_any_broker(work)
+        await order.wait_for_metadata()
 
     with mock.patch("klamm.control.table.function_of", lambda _: control):
         cluster.control("reset")

@@ -10,7 +10,7 @@ from compat.harness.ports import free_port
 from klamm.control import seeding
 from klamm.control.topics import NewTopic
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
-from klamm.launch.declared import declared
+from klamm.launch.initial_topics import declared
 from klamm.launch.spec import ClusterSpec
 from klamm.testing import Cluster, ClusterError
 from klamm.testing.wire import WireClient
@@ -78,7 +78,7 @@ def test_the_first_response_has_them(monkeypatch):
 
     async def plant(seed, order):
         early.start()
-        while not await order.on_any(has_request):
+        while not await order.run_on_any_broker(has_request):
             pass
         await real_plant(seed, order)
 

@@ -21,7 +21,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.schema import Message, int32, string
-from klamm.log.machine import Decision, SetTimer
+from klamm.log.state_machine import Decision, SetTimer
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime

@@ -4,7 +4,7 @@ import pytest
 
 from klamm.coordinators.transactions.transaction import ProducerEpoch, State, Transaction, record_of, transaction_of
 from klamm.coordinators.transactions.transaction_settings import TransactionSettings
-from klamm.coordinators.transactions.transaction_shard import NO_TIMEOUT_MS, ShardPorts, TransactionShard
+from klamm.coordinators.transactions.transaction_shard import NO_TIMEOUT_MS, ShardDependencies, TransactionShard
 from klamm.runtime.runtime import Runtime
 from tests.coordinators.test_transaction_rules import CONCURRENT, FENCED, MAPPING, MAX, NONE, at
 from tests.coordinators.transaction_lab import TransactionLab
@@ -21,7 +21,9 @@ def stored(lab):
 
 def shard_with(lab, transaction):
     clock = Runtime(lab.clock).kafka_clock
-    shard = TransactionShard(ShardPorts(TransactionSettings(), clock, lab.new_id, lambda: 2, None), lab.partition)
+    shard = TransactionShard(
+        ShardDependencies(TransactionSettings(), clock, lab.new_id, lambda: 2, None), lab.partition
+    )
     shard.apply(record_of("x", transaction, 2))
     return shard
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from klamm.coordinators.runtime.portions import STEPS
+from klamm.coordinators.runtime.chunked_append import STEPS
 from klamm.kproto import errors
 from klamm.kproto.group_records import OffsetCommitKey
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest

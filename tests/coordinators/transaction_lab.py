@@ -8,7 +8,7 @@ from typing import Any
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, decode_record
 from klamm.coordinators.transactions.transaction import TRANSACTION_RECORD_TYPES, InitializedProducer, ProducerEpoch
 from klamm.coordinators.transactions.transaction_coordinator import (
-    CoordinatorPorts,
+    CoordinatorDependencies,
     TransactionCoordinator,
 )
 from klamm.coordinators.transactions.transaction_settings import TransactionSettings
@@ -113,7 +113,7 @@ class TransactionLab:
 
     def start(self) -> TransactionCoordinator:
         """Another coordinator takes over the partition."""
-        ports = CoordinatorPorts(lambda: 1, lambda: self.image, self.new_id, self.leaders.__getitem__)
+        ports = CoordinatorDependencies(lambda: 1, lambda: self.image, self.new_id, self.leaders.__getitem__)
         self.coordinator = TransactionCoordinator(self._settings, Runtime(self.clock), ports)
         self.coordinator.on_leadership(0, self.partition)
         return self.coordinator

@@ -19,8 +19,8 @@ from klamm.client import configs, membership, topics
 from klamm.client.blocking import Client
 from klamm.client.cluster import describe_cluster
 from klamm.client.producing import Appended, NewRecord, Producer
-from klamm.handover import local_nodes, members, new_nodes, obstacles, plan, steps, throttle
-from klamm.handover.wishes import Wishes
+from klamm.handover import local_nodes, members, new_nodes, plan, preflight, steps, throttle
+from klamm.handover.options import HandOverOptions
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.metadata import features
 from klamm.system import detached
@@ -212,8 +212,8 @@ def test_new_brokers_that_would_lose_records_get_none(klamm, monkeypatch):
         assert "has 2 partitions, but broker 2 has offsets.topic.num.partitions=3" in klamm(old, *go, *wrong, status=1)
         changes = [("log.retention.ms", "1000")]
         run_on(old, configs.alter_configs(configs.BROKER, "2", changes))
-        wait_until(lambda: run_on(old, obstacles.settings_of(2))["log.retention.ms"] == "1000", "the new retention")
-        monkeypatch.setattr(obstacles, "_local_disks", lambda plan, wishes: ())
+        wait_until(lambda: run_on(old, preflight.settings_of(2))["log.retention.ms"] == "1000", "the new retention")
+        monkeypatch.setattr(preflight, "_local_disks", lambda plan, wishes: ())
         monkeypatch.setattr(steps, "bytes_to_copy", lambda targets, sizes: {2: 2**60})
         output = klamm(old, *go, status=1)
         assert "for log.retention.ms, broker 2 has 1000, and the old ones have -1" in output
@@ -268,7 +268,9 @@ def test_a_removed_voter_is_only_back_if_the_leader_says_so(klamm, monkeypatch, 
     stale = SimpleNamespace(cluster_id="c", quorum=SimpleNamespace(voters=voters, observers=[], leader_id=1))
     results = iter([True, is_back])
     client = SimpleNamespace(run=lambda operation: next(results))
-    work = steps.HandOver(lambda servers: client, [], Wishes("kafka", tmp_path), time, print, rate=0, timeout_s=0)
+    work = steps.HandOver(
+        lambda servers: client, [], HandOverOptions("kafka", tmp_path), time, print, rate=0, timeout_s=0
+    )
     work.plan = SimpleNamespace(controllers={2: None}, old={1})
     for outcome in (steps.Waiting, steps.Stopped if is_back else steps.Waiting):
         with pytest.raises(outcome):
@@ -341,7 +343,7 @@ def test_obstacles_of_the_options(klamm, three, arguments, message):
 
 
 def test_obstacle_of_disk_space(klamm, three, monkeypatch):
-    monkeypatch.setattr(obstacles, "disk_space", lambda path: (10**9, 30_000))  # enough for one of the three
+    monkeypatch.setattr(preflight, "disk_space", lambda path: (10**9, 30_000))  # enough for one of the three
     assert "KB would move to nodes 4, 5, 6, but" in klamm(three.bootstrap_servers, "hand-over", "--dry-run", status=1)
 
 

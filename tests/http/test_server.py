@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
-from klamm.http.codings import accepts_gzip, inflated
 from klamm.http.connection import HttpConnection, Limits
+from klamm.http.content_encoding import accepts_gzip, inflated
 from klamm.http.message import Request, Response, pipeline
 from klamm.http.server import HttpServer
 from klamm.http.streamed_body import StreamedBody

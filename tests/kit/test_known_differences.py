@@ -9,7 +9,7 @@ from compat.kit.differential.known import KNOWN, alternatives, explanation
 from compat.kit.differential.run import Step
 from compat.kit.differential.texts import TextCard
 from compat.kit.pages import DOCS, anchor
-from klamm.proxy.normal import Names
+from klamm.proxy.normalize import Names
 from klamm.server.config.profiles import PROFILES, TEST
 
 

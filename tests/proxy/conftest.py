@@ -12,8 +12,8 @@ import pytest
 from klamm.faults.rules import Rule
 from klamm.kproto.message_summary import TopicNames
 from klamm.proxy.faults import Faults
+from klamm.proxy.printer import Printer
 from klamm.proxy.proxy import Proxy
-from klamm.proxy.show import Printer
 from klamm.proxy.trace import TraceWriter
 from klamm.proxy.watcher import Watchers
 from klamm.runtime.clock import SystemClock

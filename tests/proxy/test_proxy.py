@@ -18,8 +18,8 @@ from compat.harness.waiting import eventually
 from klamm.kproto import apis
 from klamm.kproto.message_summary import TopicNames
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
+from klamm.proxy.printer import Printer
 from klamm.proxy.proxy import Proxy
-from klamm.proxy.show import Printer
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork, TlsClientNetwork
 from klamm.testing.wire import WireClient

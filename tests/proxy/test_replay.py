@@ -14,8 +14,8 @@ from klamm.kproto.message_summary import TopicNames
 from klamm.kproto.messages.join_group import JoinGroupResponse
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from klamm.proxy.playback import TraceClock, play_back
+from klamm.proxy.printer import Printer
 from klamm.proxy.replay import Replay, Result, difference_lines, summary
-from klamm.proxy.show import Printer
 from klamm.proxy.trace import Trace, TraceError, read_trace
 from klamm.proxy.variables import Variables
 from klamm.runtime.clock import SystemClock

@@ -14,7 +14,7 @@ from klamm.kproto.message_summary import TopicNames
 from klamm.kproto.messages.header import RequestHeader
 from klamm.proxy.exchange import Exchange, read_exchange
 from klamm.proxy.playback import RecordedLink
-from klamm.proxy.show import Printer
+from klamm.proxy.printer import Printer
 from klamm.proxy.trace import TraceWriter
 from tests.clock import FakeClock
 

@@ -15,7 +15,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.runtime.io_thread import ThreadIo
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Steps
+from klamm.runtime.steps import Scheduler
 from klamm.runtime.tasks import spawn
 from tests.clock import FakeClock
 
@@ -59,7 +59,7 @@ def test_failed_steps_are_logged_unless_a_caller_gets_the_error(caplog, is_await
     def work():
         bug((yield cause))
 
-    reply = Steps(FakeClock()).begin(work())
+    reply = Scheduler(FakeClock()).begin(work())
     if is_awaited:
         reply.then(results.append)
     cause.resolve(None)

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import LANE_MS, LANE_STEPS, Lane, Steps
+from klamm.runtime.steps import LANE_MS, LANE_STEPS, Lane, Scheduler
 
 
 class Turns:
@@ -48,7 +48,7 @@ def counting(name: str, steps: int, into: list[str]) -> Iterator[None]:
 
 def test_small_work_is_done_at_once(clock: Any) -> None:
     done: list[str] = []
-    lane = Lane(Steps(clock))
+    lane = Lane(Scheduler(clock))
     lane.do(counting("a", 2, done))
     lane.do(counting("b", 0, done))
     assert done == ["a0", "a1", "a done", "b done"] and not clock.due
@@ -56,7 +56,7 @@ def test_small_work_is_done_at_once(clock: Any) -> None:
 
 def test_long_work_leaves_the_loop_to_others(clock: Any) -> None:
     done: list[str] = []
-    lane = Lane(Steps(clock))
+    lane = Lane(Scheduler(clock))
     lane.do(counting("a", 3 * LANE_STEPS, done))
     seen = []
     while clock.due:
@@ -67,7 +67,7 @@ def test_long_work_leaves_the_loop_to_others(clock: Any) -> None:
 
 def test_later_work_waits_for_earlier(clock: Any) -> None:
     done: list[str] = []
-    lane = Lane(Steps(clock))
+    lane = Lane(Scheduler(clock))
     lane.do(counting("a", LANE_STEPS + 1, done))
     lane.do(counting("b", 1, done))
     assert "b0" not in done
@@ -77,7 +77,7 @@ def test_later_work_waits_for_earlier(clock: Any) -> None:
 
 def test_unfinished_work_is_dropped_at_the_end(clock: Any) -> None:
     done: list[str] = []
-    lane = Lane(Steps(clock))
+    lane = Lane(Scheduler(clock))
     lane.do(counting("a", LANE_STEPS + 1, done))
     lane.close()
     clock.turn()
@@ -93,7 +93,7 @@ def test_slow_steps_make_short_turns(clock: Any) -> None:
             clock.now_ms += LANE_MS / 2
             yield
 
-    Lane(Steps(clock)).do(slow())
+    Lane(Scheduler(clock)).do(slow())
     seen = []
     while clock.due:
         seen.append(len(done))
@@ -110,7 +110,7 @@ def test_a_work_may_wait_without_holding_up_the_loop(clock: Any) -> None:
         yield waited_for
         done.append("over")
 
-    lane = Lane(Steps(clock))
+    lane = Lane(Scheduler(clock))
     lane.do(waiting())
     lane.do(counting("b", 1, done))
     assert done == ["begun"] and not clock.due and not lane.is_idle
@@ -126,7 +126,7 @@ def test_a_work_that_fails_does_not_end_the_others(clock: Any) -> None:
         raise ValueError("a fault")
         yield
 
-    lane = Lane(Steps(clock))
+    lane = Lane(Scheduler(clock))
     lane.do(counting("a", LANE_STEPS, done))
     lane.do(failing())
     lane.do(counting("b", 1, done))

@@ -11,7 +11,7 @@ import pytest
 from klamm.runtime import steps
 from klamm.runtime.clock import SystemClock, Timer
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Pace, Steps, Work, do_at_once, in_parts
+from klamm.runtime.steps import Pace, Scheduler, Work, do_at_once, in_parts
 from tests.clock import FakeClock
 
 
@@ -43,13 +43,13 @@ def results(*replies: Any) -> list[Any]:
 
 
 def test_a_work_of_one_step_is_done_at_once(clock: FakeClock) -> None:
-    assert Steps(clock).begin(counting("a", 0, [])) == "a"
+    assert Scheduler(clock).begin(counting("a", 0, [])) == "a"
     assert clock.pending == 0
 
 
 def test_works_take_turns(clock: FakeClock) -> None:
     told: list[str] = []
-    both = Steps(clock)
+    both = Scheduler(clock)
     first, second = both.begin(counting("a", 5, told)), both.begin(counting("b", 2, told))
     assert told == ["a0", "b0"]
     found = results(first, second)
@@ -60,7 +60,7 @@ def test_works_take_turns(clock: FakeClock) -> None:
 
 def test_a_turn_ends_when_its_time_is_over(clock: FakeClock, monkeypatch: pytest.MonkeyPatch) -> None:
     told: list[str] = []
-    Steps(clock).begin(counting("a", 100, told))
+    Scheduler(clock).begin(counting("a", 100, told))
     clock.advance(0)
     assert len(told) == 1 + steps.MS_PER_TURN // 3 + 1
     assert clock.pending == 1
@@ -73,7 +73,7 @@ def test_nothing_goes_on_after_the_end() -> None:
         yield waited_for
         told.append("waited")
 
-    both = Steps(clock)
+    both = Scheduler(clock)
     found = results(both.begin(counting("a", 9, told)), both.begin(waiting()))
     both.close()
     waited_for.resolve(None)
@@ -89,8 +89,8 @@ def test_errors_come_where_the_result_would() -> None:
         raise KeyError(count)
 
     with pytest.raises(KeyError):
-        Steps(clock).begin(failing(0))
-    found = results(Steps(clock).begin(failing(1)))
+        Scheduler(clock).begin(failing(0))
+    found = results(Scheduler(clock).begin(failing(1)))
     clock.advance(1)
     assert [type(error) for error in found] == [KeyError]
 
@@ -108,7 +108,7 @@ def test_a_work_waits_for_replies() -> None:
             found.append(3)
         return found
 
-    found = results(Steps(clock).begin(waiting()))
+    found = results(Scheduler(clock).begin(waiting()))
     clock.advance(1)
     late.resolve(2)
     assert found == []
@@ -146,7 +146,7 @@ def test_a_work_goes_on_behind_a_first_step_by_hand() -> None:
     failed = Reply[int]()
     failed.resolve(KeyError())
     begun = work()
-    found = results(Steps(clock).begin(steps.resumed(begun, next(begun))))
+    found = results(Scheduler(clock).begin(steps.resumed(begun, next(begun))))
     reply.resolve(7)
     clock.advance(1)
     assert found == [[7, KeyError]]
@@ -164,6 +164,6 @@ class StoppedTime(SystemClock):
 
 async def test_work_continues_while_time_stands_still() -> None:
     clock = StoppedTime(asyncio.get_running_loop())
-    reply = Steps(clock).begin(counting("a", 5, []))
+    reply = Scheduler(clock).begin(counting("a", 5, []))
     assert isinstance(reply, Reply)
     assert await asyncio.wait_for(reply.future(), 10) == "a"

@@ -9,7 +9,7 @@ import pytest
 
 from klamm.client.channel import Channel, Channels
 from klamm.control.groups import remove_members
-from klamm.control.inside import Inside
+from klamm.control.node_context import NodeContext
 from klamm.coordinators.groups.group_settings import TimesByGroup
 from klamm.kproto import errors
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
@@ -138,7 +138,7 @@ def test_members_learn_at_once_of_topics_and_controls(kind: str) -> None:
         await world.create_topic("t", 2)
         await world.until(lambda: all(member.partitions for member in members), 2 * AT_ONCE_MS)
         await world.rest(20_000)
-        remove_members(Inside(world.node().broker, {}), "g", "a")
+        remove_members(NodeContext(world.node().broker, {}), "g", "a")
         await world.until(lambda: first.code and len(second.partitions) == 2, AT_ONCE_MS)
         assert first.code == errors.UNKNOWN_MEMBER_ID
 
@@ -149,7 +149,7 @@ def test_members_of_a_dissolved_group_are_unknown() -> None:
     async def story(world: World) -> None:
         members = await resting(world, "consumer", "a", "b")
         groups = world.node().broker.groups.runtime
-        remove_members(Inside(world.node().broker, {}), "g")
+        remove_members(NodeContext(world.node().broker, {}), "g")
         groups.shard("g").dissolved.add("g")
         groups.run("g", lambda shard: shard.listing.delete_groups(["g"]))
         await world.until(lambda: all(member.code == errors.UNKNOWN_MEMBER_ID for member in members), AT_ONCE_MS)

@@ -14,7 +14,7 @@ import sys
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from klamm.control.ageing import Aged
+from klamm.control.advance import Aged
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError
 from klamm.control.table import call
 from klamm.log.partition.partition_log import PartitionLog
@@ -227,7 +227,7 @@ class ControlWorld(GroupWorld):
 
     async def _judge_controls(self) -> None:
         """Every node has the age of all calls that have succeeded, whatever has happened to it since."""
-        expected = self.controlled.kept(Aged).ages
+        expected = self.controlled.singleton(Aged).ages
         for machine in self.cluster.brokers:
             if machine.node is not None and any(each.ages != expected for each in machine.node.log_dirs.directories):
                 raise Violation(f"C10: {machine.name} lacks the age of the cluster")

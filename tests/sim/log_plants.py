@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager, contextmanager
 from typing import Any
 
 from klamm.log.disk.faulty_disk import FaultyDisk, FaultyFile
-from klamm.log.partition import flushing, valid_part
+from klamm.log.partition import flushing, segment_recovery
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.log.partition.truncation import FileCut, Truncation
@@ -44,7 +44,7 @@ def recovery_point_ahead() -> AbstractContextManager[None]:
 def keep_a_torn_batch() -> Iterator[None]:
     """Recovery takes whatever has the length of a batch."""
 
-    header = valid_part.HEADER
+    header = segment_recovery.HEADER
 
     class Believing:
         """Headers whose CRC is always the one that is computed."""
@@ -54,7 +54,7 @@ def keep_a_torn_batch() -> Iterator[None]:
             fields = header.unpack_from(data, at)
             return (*fields[:4], 0, *fields[5:])
 
-    with _patched(valid_part, "HEADER", Believing), _patched(valid_part, "_crc32c", lambda: lambda *_: 0):
+    with _patched(segment_recovery, "HEADER", Believing), _patched(segment_recovery, "_crc32c", lambda: lambda *_: 0):
         yield
 
 

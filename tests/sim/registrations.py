@@ -15,8 +15,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from klamm.http.client import HttpClient
+from klamm.http.cors import Sites
 from klamm.http.message import Request
-from klamm.http.other_sites import Sites
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from klamm.registry.records import TOPIC

@@ -12,8 +12,8 @@ import random
 import sys
 from collections import Counter
 
+from klamm.control.call import ControlledCluster
 from klamm.control.errors import ControlError
-from klamm.control.order import Controlled
 from klamm.control.seeding import Seed, plant
 from klamm.control.table import call
 from klamm.control.topics import NewTopic
@@ -89,7 +89,7 @@ class ResetWorld:
         }
         self.cluster, self.history = SimCluster(seed, layout, SETTINGS | replication), History()
         self.cluster.is_traced = is_traced
-        self.controlled = Controlled(map(_Node, self.cluster.machines.values()), SimClock(self.cluster.loop))
+        self.controlled = ControlledCluster(map(_Node, self.cluster.machines.values()), SimClock(self.cluster.loop))
         clients = [Client(self.cluster, self.history, f"c{number}") for number in range(3)]
         self.producers = [
             IdempotentProducer(clients[0], "pipelined", 5),

@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 from types import SimpleNamespace
 from typing import Any
 
-from klamm.control.inside import Inside
-from klamm.control.order import Controlled
+from klamm.control.call import ControlledCluster
+from klamm.control.node_context import NodeContext
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from tests.sim.sim_cluster import BROKER, CONTROLLER, Machine, SimCluster
@@ -16,13 +16,13 @@ from tests.sim.sim_loop import SimClock
 
 
 class SimNode:
-    """A `klamm.control.order.Node`. `on_serving` is called after each start, whatever has caused it."""
+    """A `klamm.control.call.Node`. `on_serving` is called after each start, whatever has caused it."""
 
     def __init__(self, machine: Machine, on_serving: Callable[[SimNode], None]) -> None:
         roles = [BROKER] * machine.is_broker + [CONTROLLER] * machine.is_controller
         self.serving = SimpleNamespace(node_id=machine.node_id, roles=roles, cluster_id="simulated")
         self._machine, self._on_serving = machine, on_serving
-        self._inside: Inside | None = None
+        self._inside: NodeContext | None = None
         self._pending: dict[asyncio.Future[Any], None] = {}
         machine.on_change = self._changed
 
@@ -55,7 +55,7 @@ class SimNode:
         owner, node = self._machine.owner, self._machine.node
         if owner is None or node is None or not self.is_ready:
             raise self._not_running()
-        inside = self._inside = self._inside or Inside(node.broker, {})
+        inside = self._inside = self._inside or NodeContext(node.broker, {})
         result: asyncio.Future[Any] = self._machine.cluster.loop.create_future()
         self._pending[result] = None
         owner.call(
@@ -70,7 +70,7 @@ class SimNode:
         return value
 
 
-def take_control(cluster: SimCluster) -> Controlled:
+def take_control(cluster: SimCluster) -> ControlledCluster:
     """Before the machines start. They get the same time, as nodes under control share a computer."""
     harness = cluster.loop.harness
 
@@ -80,5 +80,5 @@ def take_control(cluster: SimCluster) -> Controlled:
     for machine in cluster.machines.values():
         machine.clock = SimClock(cluster.loop)
     nodes = [SimNode(machine, started) for machine in cluster.machines.values()]
-    controlled = Controlled(nodes, SimClock(cluster.loop))
+    controlled = ControlledCluster(nodes, SimClock(cluster.loop))
     return controlled

@@ -7,8 +7,8 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import Any
 from unittest import mock
 
-from klamm.control import ageing, compaction
-from klamm.control.presence import Presence
+from klamm.control import advance, compaction
+from klamm.control.member_tracker import MemberTracker
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 from klamm.coordinators.groups.consumer.consumer_group import ConsumerGroup
 from klamm.coordinators.groups.offsets.offset_table import OffsetTable
@@ -88,11 +88,11 @@ PLANTS: dict[str, Planting] = {
         remote_store, "next_batch", lambda records, _: build_batch([one.encode(n) for n, one in enumerate(records)])
     ),
     "take another node's schema for one's own": _replaced(remote_store, "_has_all", lambda *_: True),
-    "end the sessions of live members in an advance": _replaced(Presence, "is_alive", lambda *_: False),
+    "end the sessions of live members in an advance": _replaced(MemberTracker, "is_alive", lambda *_: False),
     "age records from after an advance": _replaced(
         PartitionLog, "added_ms", lambda log, _: log.log_dir.ages.advances.sums_ms[-1]
     ),
-    "forget the age in a restart": _replaced(ageing, "_resume", lambda *_: iter(())),
+    "forget the age in a restart": _replaced(advance, "_resume", lambda *_: iter(())),
     "accept any sequence after a control": _replaced(ProducerState, "_last_before", lambda *_: 1 << 30),
     "hold no client during a control": _replaced(BrokerFaults, "is_held", lambda *_: False),
     "compact only the leader": _replaced(

@@ -9,7 +9,7 @@ import pytest
 from compat.harness.waiting import wait_until
 from klamm.control.reset import abort_transactions
 from klamm.testing import Cluster, ClusterError
-from klamm.testing.background import Background
+from klamm.testing.cluster_thread import ClusterThread
 from klamm.testing.threads import Cancellation
 
 
@@ -31,9 +31,9 @@ def test_a_cancelled_wait_ends(monkeypatch, has_host):
 
 
 def test_a_cancelled_start_stops_the_cluster(monkeypatch):
-    has_begun, is_cancelled, await_start = threading.Event(), threading.Event(), Background._await_start
+    has_begun, is_cancelled, await_start = threading.Event(), threading.Event(), ClusterThread._await_start
     monkeypatch.setattr(
-        Background, "_await_start", lambda self: (has_begun.set(), is_cancelled.wait(30), await_start(self))[-1]
+        ClusterThread, "_await_start", lambda self: (has_begun.set(), is_cancelled.wait(30), await_start(self))[-1]
     )
 
     async def cancel_the_start():

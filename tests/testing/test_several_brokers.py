@@ -209,7 +209,7 @@ def test_a_test_that_holds_the_gil_causes_no_election() -> None:
 
 def test_a_start_that_times_out_names_its_reason(monkeypatch: pytest.MonkeyPatch) -> None:
     with Cluster(brokers=3, config={"broker.session.timeout.ms": 60_000}) as cluster, monkeypatch.context() as patch:
-        patch.setattr("klamm.testing.background.TIMEOUT_S", 0.3)
+        patch.setattr("klamm.testing.cluster_thread.TIMEOUT_S", 0.3)
         cluster.nodes[3].kill()
         with pytest.raises(ClusterError, match=r"node 3 did not start .*broker.session.timeout.ms"):
             cluster.nodes[3].start()

@@ -25,7 +25,7 @@ from klamm.log.segment.open_segments import OPENED
 from klamm.runtime.entropy import SystemEntropy
 from klamm.server.network.listener import Listener
 from klamm.system import real_time
-from klamm.testing import Cluster, ClusterError, background
+from klamm.testing import Cluster, ClusterError, cluster_thread
 from klamm.testing.wire import WireClient
 from tests.testing.clients import use
 
@@ -254,7 +254,7 @@ def test_a_failed_start_leaves_nothing(failure, brokers, soft_limit, tmp_path, m
         if failure == "timeout":
             reached = threading.Event()
             monkeypatch.setattr(Listener, "admit", lambda _: reached.set() or never())
-            monkeypatch.setattr(background.Background, "_await_start", lambda _: not reached.wait(30))
+            monkeypatch.setattr(cluster_thread.ClusterThread, "_await_start", lambda _: not reached.wait(30))
         elif failure == "setting":
             options["config"] = {"num.partitions": "many"}
         else:

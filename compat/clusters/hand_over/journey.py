@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from compat.harness.waiting import wait_until, wait_until_ready
 from klamm.handover import new_nodes
-from klamm.handover.wishes import KAFKA, NewNode, Wishes
+from klamm.handover.options import KAFKA, HandOverOptions, NewNode
 
 PATIENCE_S: Final = 200.0
 _KLAMM: Final = (sys.executable, "-m", "klamm")
@@ -29,7 +29,7 @@ class Journey:
         self.servers = ""
         self.nodes: list[NewNode] = []
         self.access: list[str] = []
-        self._sides: list[Wishes] = []
+        self._sides: list[HandOverOptions] = []
         self._first: subprocess.Popen[bytes] | None = None
 
     def start_first(self) -> None:
@@ -66,7 +66,7 @@ class Journey:
     def hand_over(self, engine: str, *options: str) -> str:
         """Returns what the command has printed for people. Old nodes of Kafka are stopped when it waits for that."""
         if not self._sides or self._sides[-1].engine != engine:
-            self._sides.append(Wishes(engine, self.folder / f"{len(self._sides) + 1}-{engine}"))
+            self._sides.append(HandOverOptions(engine, self.folder / f"{len(self._sides) + 1}-{engine}"))
         wishes = self._sides[-1]
         command = [*_KLAMM, "cluster", "hand-over", "-b", self.servers, *self.access, "--to", engine, *options]
         command += ["--dir", str(wishes.directory), "--start", "--yes", "--json", "--timeout", str(PATIENCE_S)]

@@ -20,7 +20,7 @@ from compat.harness.targets import answers_api_versions
 from compat.harness.waiting import wait_until, wait_until_ready
 from klamm.engine.installation import Installation
 from klamm.handover import new_nodes
-from klamm.handover.wishes import KAFKA, KLAMM, NewNode, Wishes
+from klamm.handover.options import KAFKA, KLAMM, HandOverOptions, NewNode
 from klamm.launch.ports import is_free
 from klamm.server.security.node_secret import for_quorum
 from klamm.system import detached
@@ -134,11 +134,11 @@ class NewNodes(Side):
         self.options += ["--port", str(self.port)]
         if engine == KAFKA:
             home = kafka_jars.jars(kafka_jars.KAFKA)[0].parent
-            self._wishes = Wishes(engine, folder, is_local=True, installation=Installation.at(str(home)))
+            self._wishes = HandOverOptions(engine, folder, is_local=True, installation=Installation.at(str(home)))
             self.options += ["--kafka-home", str(home)]
             self.registries = []
         else:
-            self._wishes = Wishes(engine, folder, is_local=True, registry_port=self.registry_port)
+            self._wishes = HandOverOptions(engine, folder, is_local=True, registry_port=self.registry_port)
             self.options += ["--registry", str(self.registry_port)]
         self.cluster_id = ""
 

@@ -23,7 +23,7 @@ from compat.harness.connection import create_topic, run_operation
 from compat.harness.waiting import wait_until
 from klamm.client import groups, topics
 from klamm.client.cluster import describe_cluster
-from klamm.handover.wishes import KAFKA, KLAMM
+from klamm.handover.options import KAFKA, KLAMM
 
 _LEDGER, _PARTITIONS = "ledger", 6
 _KAFKA_NODES = 3

@@ -9,7 +9,7 @@ from confluent_kafka import Producer
 from compat.harness.waiting import wait_until
 from klamm.client.blocking import Client
 from klamm.engine.installation import Installation
-from klamm.engine.outside import ask
+from klamm.engine.node_context import ask
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.metadata.features import metadata_version_of
 from klamm.system import real_time

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from compat.kit.differential.run import Step
-from klamm.proxy.comparing import ABSENT, short, walk
-from klamm.proxy.normal import Json
+from klamm.proxy.comparison import ABSENT, short, walk
+from klamm.proxy.normalize import Json
 
 _INDEX = re.compile(r"\[\d+\]")
 

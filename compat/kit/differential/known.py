@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from compat.kit.differential.comparing import Difference, place
 from compat.kit.differential.run import SILENT
-from klamm.proxy.comparing import ABSENT
-from klamm.proxy.normal import ZERO_ID
+from klamm.proxy.comparison import ABSENT
+from klamm.proxy.normalize import ZERO_ID
 
 Patterns = str | tuple[str, ...]
 """A text, or several of which one must match. `*` is any characters; in a struct only those of one field, and `...`
@@ -356,7 +356,7 @@ KNOWN: Sequence[Known] = (
         "Without an entry in advertised.listeners, Kafka gives all clients the name of its machine, which many cannot "
         "resolve; if there are only entries for other listeners, clients get no address at all. klamm gives each client"
         " the address that it has connected to. The compared servers listen on 127.0.0.1, where both are the same.",
-        test="tests/server/network/test_reached_address.py",
+        test="tests/server/network/test_auto_advertise.py",
         hides="Not in a client program. It can hide that a configuration meant for Kafka lacks `advertised.listeners`; "
         "with that setting both servers give the same addresses.",
     ),

@@ -32,7 +32,7 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.record_encoding import Record
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import uuid_text
-from klamm.proxy.normal import Json, Names, normal_form, texts_in
+from klamm.proxy.normalize import Json, Names, normal_form, texts_in
 from klamm.testing.wire import WireClient
 
 M = TypeVar("M", bound=Message)

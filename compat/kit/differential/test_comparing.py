@@ -11,7 +11,7 @@ from compat.kit.differential.run import CLOSED, Step, batch
 from klamm.kproto.messages.fetch import FetchResponse
 from klamm.kproto.messages.join_group import JoinGroupResponse
 from klamm.kproto.messages.metadata import MetadataResponse
-from klamm.proxy.normal import Names, normal_form
+from klamm.proxy.normalize import Names, normal_form
 
 Topic = MetadataResponse.MetadataResponseTopic
 

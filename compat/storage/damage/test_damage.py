@@ -20,7 +20,7 @@ from compat.storage.damage.page import PAGE, page
 from compat.storage.damage.reasons import judge_node
 from compat.storage.damage.run import judge, judge_copies, open_all, open_baselines, unexplained_of
 from compat.storage.damage.template import Template, templates
-from klamm.log.partition import recovery, valid_part
+from klamm.log.partition import recovery, segment_recovery
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.log.producers.producer_state import ProducerState
 from klamm.log.segment.segment import LogSegment
@@ -108,7 +108,7 @@ def test_without_a_fault_all_is_explained(place: Place) -> None:
 def test_a_kept_torn_batch_is_found(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
     take = LogSegment.take
 
-    def keep_all(segment: LogSegment, part: valid_part.ValidPart) -> None:
+    def keep_all(segment: LogSegment, part: segment_recovery.ValidPart) -> None:
         take(segment, part._replace(size=segment.file.size()))
 
     monkeypatch.setattr(LogSegment, "take", keep_all)
@@ -116,7 +116,7 @@ def test_a_kept_torn_batch_is_found(place: Place, monkeypatch: pytest.MonkeyPatc
 
 
 def test_an_unchecked_crc_is_found(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(valid_part, "_crc32c", _Agreeing)
+    monkeypatch.setattr(segment_recovery, "_crc32c", _Agreeing)
     assert _flipped(place)
 
 
@@ -136,7 +136,7 @@ class _Agreeing:
 
 
 def test_producers_that_are_not_rebuilt_are_found(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(valid_part, "take_batch", lambda producers, header, batch: None)
+    monkeypatch.setattr(segment_recovery, "take_batch", lambda producers, header, batch: None)
     assert any("snapshots" in line for line in _torn(place))
 
 
@@ -155,7 +155,9 @@ def test_a_trusted_index_is_found(place: Place, monkeypatch: pytest.MonkeyPatch)
 def test_unread_epochs_are_found(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
     read_valid_part = recovery.read_valid_part
 
-    def forget(segment: LogSegment, size: int, epochs: LeaderEpochs, producers: ProducerState) -> valid_part.ValidPart:
+    def forget(
+        segment: LogSegment, size: int, epochs: LeaderEpochs, producers: ProducerState
+    ) -> segment_recovery.ValidPart:
         return read_valid_part(segment, size, LeaderEpochs(), producers)
 
     monkeypatch.setattr(recovery, "read_valid_part", forget)

@@ -17,8 +17,8 @@ from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.server.config.addresses import address_text
 
 if TYPE_CHECKING:
+    from klamm.handover.options import HandOverOptions
     from klamm.handover.steps import HandOver, Waiting
-    from klamm.handover.wishes import Wishes
 
 _REQUEST_TIMEOUT_S: Final = 20.0
 _RATE_MIN, _RATE_MAX = 1024, 2**62
@@ -130,18 +130,18 @@ def run(args: argparse.Namespace) -> int:
             work.close()
 
 
-def _hand_over(work: HandOver, wishes: Wishes, args: argparse.Namespace, output: _Output) -> int:
-    from klamm.handover import new_nodes, texts
+def _hand_over(work: HandOver, wishes: HandOverOptions, args: argparse.Namespace, output: _Output) -> int:
+    from klamm.handover import messages, new_nodes
     from klamm.handover.steps import JOIN, LEAVE, STEPS
 
     output.tell("begin", [])
     obstacles = work.check(is_dry=args.dry_run)
     plan = work.plan
     if not plan.old and not obstacles:
-        servers = texts.addresses(plan)
-        output.tell("done", texts.ending(plan, wishes, servers), bootstrap_servers=servers)
+        servers = messages.addresses(plan)
+        output.tell("done", messages.ending(plan, wishes, servers), bootstrap_servers=servers)
         return 0
-    lines = [*texts.overview(plan, wishes, args.throttle), *_listed("notes", plan.design.notes)]
+    lines = [*messages.overview(plan, wishes, args.throttle), *_listed("notes", plan.design.notes)]
     lines += _listed("in the way", obstacles) if obstacles else ["", "Nothing is in the way."]
     facts = {"old": sorted(plan.old), "new": sorted(plan.staying), "notes": plan.design.notes, "obstacles": obstacles}
     output.tell("end", lines, **facts)
@@ -156,14 +156,14 @@ def _hand_over(work: HandOver, wishes: Wishes, args: argparse.Namespace, output:
         if step == JOIN:
             if plan.design.nodes:
                 new_nodes.write(plan.design, wishes)
-            output.tell("files", texts.starting(plan, wishes), files=[str(node.config) for node in plan.nodes])
+            output.tell("files", messages.starting(plan, wishes), files=[str(node.config) for node in plan.nodes])
         work.run(step)
         took_s, servers = round(time.monotonic() - began_s, 1), ",".join(work.addresses)
-        lines = texts.after_joining(plan, wishes, servers) if step == JOIN else []
+        lines = messages.after_joining(plan, wishes, servers) if step == JOIN else []
         output.tell("end", [*lines, f"  done in {took_s} s"], seconds=took_s, bootstrap_servers=servers)
         if step == args.until:
             return 0
-    output.tell("done", ["", *texts.ending(plan, wishes, servers)], bootstrap_servers=servers)
+    output.tell("done", ["", *messages.ending(plan, wishes, servers)], bootstrap_servers=servers)
     return 0
 
 

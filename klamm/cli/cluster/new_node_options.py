@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from klamm.handover.wishes import Wishes
+    from klamm.handover.options import HandOverOptions
 
 _NODES_MAX = 100
 
@@ -60,12 +60,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def wishes_of(args: argparse.Namespace) -> Wishes:
+def wishes_of(args: argparse.Namespace) -> HandOverOptions:
     """Raises ValueError, OSError."""
     from klamm.cli.client_access import read_settings
     from klamm.engine.installation import Installation
     from klamm.engine.releases import version_of
-    from klamm.handover.wishes import Wishes
+    from klamm.handover.options import HandOverOptions
     from klamm.kproto.release import KAFKA_VERSION
     from klamm.launch.spec import DEFAULT_SECURE_DIR
     from klamm.server.security.node_secret import secret_from
@@ -79,7 +79,7 @@ def wishes_of(args: argparse.Namespace) -> Wishes:
     secure_dirs = (
         [args.secure_dir] if args.secure_dir else [os.path.dirname(args.command_config or ""), DEFAULT_SECURE_DIR]
     )
-    return Wishes(
+    return HandOverOptions(
         args.to,
         directory,
         is_local=args.start,

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from klamm.system.amounts import size_text
+from klamm.system.humanize import size_text
 
 _Fact = dict[str, Any]
 

@@ -16,7 +16,7 @@ from klamm.coordinators.runtime.changes import Changes
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import RequestContext
-from klamm.log.machine import Decision, KeyedCommand
+from klamm.log.state_machine import Decision, KeyedCommand
 from klamm.metadata.image.topics import EMPTY_TOPICS, TopicsImage
 
 if TYPE_CHECKING:

@@ -48,7 +48,7 @@ from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommi
 from klamm.kproto.messages.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
 from klamm.kproto.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 from klamm.kproto.request import RequestContext
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata.features import GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.entropy import Entropy

@@ -14,7 +14,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.delete_groups import DeleteGroupsResponse
 from klamm.kproto.messages.list_groups import ListGroupsResponse
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 
 ListedGroup = ListGroupsResponse.ListedGroup
 DeletedGroup = DeleteGroupsResponse.DeletableGroupResult

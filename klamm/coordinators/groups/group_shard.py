@@ -19,10 +19,10 @@ from klamm.coordinators.groups.classic.member_requests import MemberRequests
 from klamm.coordinators.groups.group import Group, Groups
 from klamm.coordinators.groups.group_events import GroupEvents
 from klamm.coordinators.groups.group_listing import GroupListing
-from klamm.coordinators.groups.group_news import GroupNews
 from klamm.coordinators.groups.group_records import group_type_of
 from klamm.coordinators.groups.group_settings import GroupSettings, TimesByGroup, default_values
 from klamm.coordinators.groups.group_topics import GroupTopics
+from klamm.coordinators.groups.heartbeat_waiters import HeartbeatWaiters
 from klamm.coordinators.groups.offsets.offset_commands import OffsetCommands
 from klamm.coordinators.groups.offsets.offset_table import OffsetTable
 from klamm.coordinators.groups.offsets.prepared_commit import PreparedCommit
@@ -39,7 +39,7 @@ from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommi
 from klamm.kproto.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import ZERO_UUID, Message
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.runtime.entropy import Entropy
 from klamm.runtime.runtime import Runtime
 from klamm.runtime.steps import in_parts
@@ -84,7 +84,7 @@ class GroupShard:
         self.groups: Groups = {}
         self.dissolved = set() if dissolved is None else dissolved
         """Groups that a control has deleted while they had members. The shards of a broker have the same set."""
-        self.news = GroupNews(runtime.steps)
+        self.news = HeartbeatWaiters(runtime.steps)
         self.offset_table = OffsetTable()
         self.rebalances = ClassicRebalance(self.groups, settings, clock, events)
         self.joins = ClassicJoin(self.groups, self.rebalances, settings, entropy)

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_record import Entry
     from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
     from klamm.kproto.request import LongPoll, RequestContext
-    from klamm.log.machine import Decision
+    from klamm.log.state_machine import Decision
     from klamm.runtime.clock import Clock
 
 R = TypeVar("R")

@@ -6,7 +6,7 @@ from collections.abc import Hashable
 from typing import Any, TypeVar
 
 from klamm.coordinators.runtime.coordinator_record import Entry
-from klamm.log.machine import CancelTimer, Command, Decision, KeyedCommand, SetTimer
+from klamm.log.state_machine import CancelTimer, Command, Decision, KeyedCommand, SetTimer
 from klamm.runtime.reply import Reply
 
 R = TypeVar("R")

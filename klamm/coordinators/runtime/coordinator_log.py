@@ -29,7 +29,7 @@ from klamm.kproto.records import (
     iter_records,
 )
 from klamm.kproto.schema import RecordBytes
-from klamm.log.machine import BatchTooLargeError
+from klamm.log.state_machine import BatchTooLargeError
 from klamm.runtime.clock import Clock
 from klamm.tuples import NamedTuple
 

@@ -13,15 +13,15 @@ from enum import Enum
 from functools import partial
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
+from klamm.coordinators.runtime.chunked_append import write_in_portions
 from klamm.coordinators.runtime.coordinator_log import CoordinatorLog, CoordinatorPartition, coordinator_error
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, Entry
 from klamm.coordinators.runtime.loading import load
 from klamm.coordinators.runtime.partitioner import partition_for
-from klamm.coordinators.runtime.portions import write_in_portions
 from klamm.coordinators.runtime.shard import Shard, ShardSettings
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.log.machine import Decision, Driver
+from klamm.log.state_machine import Decision, Driver
 from klamm.runtime.clock import Timer
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Lane

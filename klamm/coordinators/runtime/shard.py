@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, Entry, RecordTypes
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:

@@ -18,7 +18,7 @@ from klamm.coordinators.shares.share_state import SHARE_RECORD_TYPES, Progress, 
 from klamm.coordinators.shares.state_batches import StateBatch
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.runtime.clock import Timer
 from klamm.runtime.reply import Reply
 from klamm.tuples import NamedTuple

@@ -18,7 +18,7 @@ from klamm.coordinators.shares.state_batches import StateBatch, cut, merge
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.share_state_records import ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:

@@ -24,7 +24,7 @@ from klamm.coordinators.transactions.transaction_listing import (
     transaction_filter,
 )
 from klamm.coordinators.transactions.transaction_settings import TransactionSettings
-from klamm.coordinators.transactions.transaction_shard import NO_TIMEOUT_MS, ShardPorts, TransactionShard
+from klamm.coordinators.transactions.transaction_shard import NO_TIMEOUT_MS, ShardDependencies, TransactionShard
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.list_transactions import ListTransactionsRequest, ListTransactionsResponse
@@ -39,7 +39,7 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from klamm.coordinators.runtime.coordinator_log import CoordinatorPartition
     from klamm.coordinators.runtime.coordinator_record import Entry
-    from klamm.log.machine import Decision
+    from klamm.log.state_machine import Decision
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.runtime.runtime import Runtime
 
@@ -57,7 +57,7 @@ Codes: TypeAlias = Mapping[TopicPartition, int]
 """An error code for each partition."""
 
 
-class CoordinatorPorts(NamedTuple):
+class CoordinatorDependencies(NamedTuple):
     """What the coordinator needs from its broker."""
 
     partition_count: Callable[[], int]
@@ -72,13 +72,13 @@ class CoordinatorPorts(NamedTuple):
 class TransactionCoordinator:
     """All transactional ids that this broker coordinates."""
 
-    def __init__(self, settings: TransactionSettings, runtime: Runtime, ports: CoordinatorPorts) -> None:
+    def __init__(self, settings: TransactionSettings, runtime: Runtime, ports: CoordinatorDependencies) -> None:
         self._settings, self._image = settings, ports.image
         self._clock, self._kafka_clock = runtime.clock, runtime.kafka_clock
         self._markers = TransactionMarkers(self._clock, self._leader_of, ports.open_channel, self._complete)
         self.is_paused = False
         """Whether new transactions must wait. A control sets this until the open ones have ended."""
-        shard_ports = ShardPorts(
+        shard_ports = ShardDependencies(
             settings,
             self._kafka_clock,
             ports.new_producer_id,

@@ -18,7 +18,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 from klamm.kproto.transaction_records import TransactionLogKey
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.runtime.steps import in_parts
 from klamm.tuples import NamedTuple
 
@@ -38,7 +38,7 @@ NO_TIMEOUT_MS: Final = 2147483647
 _EXPIRABLE: Final = (State.EMPTY, State.COMPLETE_COMMIT, State.COMPLETE_ABORT)
 
 
-class ShardPorts(NamedTuple):
+class ShardDependencies(NamedTuple):
     """What the shards of one broker share."""
 
     settings: TransactionSettings
@@ -55,7 +55,7 @@ class ShardPorts(NamedTuple):
 class TransactionShard:
     """A `Shard`. Its commands raise KafkaError if a request is refused."""
 
-    def __init__(self, ports: ShardPorts, partition: CoordinatorPartition) -> None:
+    def __init__(self, ports: ShardDependencies, partition: CoordinatorPartition) -> None:
         self._ports, self._partition = ports, partition
         self._uncommitted = Uncommitted(lambda: partition.high_watermark)
         self.transactions: dict[str, Transaction] = {}

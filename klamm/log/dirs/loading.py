@@ -18,7 +18,7 @@ from klamm.runtime.reply import Reply
 from klamm.system.collector import collector_paused
 
 if TYPE_CHECKING:
-    from klamm.log.dirs.survey import AssignedDirectory, DirectoryPlan
+    from klamm.log.dirs.scan import AssignedDirectory, DirectoryPlan
     from klamm.log.disk.log_dir import LogDir
     from klamm.log.log_config import LogConfig
     from klamm.log.partition.partition_log import PartitionLog

@@ -22,7 +22,7 @@ from klamm.log.dirs.directories import Directories
 from klamm.log.dirs.leftovers import begin_delete, leave_alone, make_stray
 from klamm.log.dirs.loading import Loading, Progress
 from klamm.log.dirs.meta_properties import MetaProperties
-from klamm.log.dirs.survey import REFILLING, AssignedDirectory, Survey, take_offline
+from klamm.log.dirs.scan import REFILLING, AssignedDirectory, DirectoryScan, take_offline
 from klamm.log.disk import checkpoint
 from klamm.log.disk.checkpoint import METADATA_TOPIC
 from klamm.log.disk.log_dir import UNKNOWN_BROKER_EPOCH, FileInUse, LogDir, LogDirError
@@ -164,16 +164,19 @@ class LogDirs(Directories):
         do_at_once(loading.run(InlineIo()))
         self.finish_load(loading)
 
-    def survey(self, assigned_directory: AssignedDirectory | None = None) -> Survey:
+    def survey(self, assigned_directory: AssignedDirectory | None = None) -> DirectoryScan:
         """The first part of `load`, which changes no partition. Raises LogDirError."""
         is_clean = self.take_clean_shutdowns()
         directories = {
             directory: is_clean[directory.path] for directory in self.directories if directory.holds_partitions
         }
-        return Survey(directories, self.directory_ids, assigned_directory)
+        return DirectoryScan(directories, self.directory_ids, assigned_directory)
 
     def begin_load(
-        self, survey: Survey, config_of: Callable[[str], LogConfig] | None = None, progress: Progress | None = None
+        self,
+        survey: DirectoryScan,
+        config_of: Callable[[str], LogConfig] | None = None,
+        progress: Progress | None = None,
     ) -> Loading:
         """The second part of `load`. Execute `run` of the result, which may call `progress` on any thread."""
         return Loading(

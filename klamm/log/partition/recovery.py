@@ -19,8 +19,8 @@ from klamm.log.disk.disk import remove_unless_busy
 from klamm.log.partition import epoch_checkpoint, partition_metadata
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.log.partition.partition_log import PartitionLog
+from klamm.log.partition.segment_recovery import read_valid_part
 from klamm.log.partition.swap import finish_swaps
-from klamm.log.partition.valid_part import read_valid_part
 from klamm.log.producers.producer_replay import Snapshots, check_txn_index, load_producers
 from klamm.log.producers.producer_state import ProducerState
 from klamm.log.segment.segment import LogSegment, ValidPart

@@ -11,7 +11,7 @@ from klamm.kproto.messages.create_acls import CreateAclsRequest, CreateAclsRespo
 from klamm.kproto.messages.delete_acls import DeleteAclsRequest, DeleteAclsResponse
 from klamm.kproto.metadata_records import AccessControlEntryRecord, RemoveAccessControlEntryRecord
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata.features import is_acl_address_range_supported
 from klamm.metadata.image.acls import ALLOW, ANY, DENY, LITERAL, MATCH, PREFIXED, AclFilter
 from klamm.metadata.image.image import MetadataImage

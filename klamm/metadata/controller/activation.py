@@ -19,7 +19,7 @@ from klamm.kproto.metadata_records import (
     UnregisterControllerRecord,
 )
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata.controller.leadership import MIN_INSYNC_REPLICAS
 from klamm.metadata.features import ELR_VERSION, is_unregistering_controllers_supported
 from klamm.metadata.image.cluster import ControllerRegistration

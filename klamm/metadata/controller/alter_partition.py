@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from klamm.kproto import errors
 from klamm.kproto.messages.alter_partition import AlterPartitionRequest, AlterPartitionResponse
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata.controller.leadership import Leadership
 from klamm.metadata.controller.partition_change import Target, change_partition
 from klamm.metadata.image.cluster import BrokerRegistration

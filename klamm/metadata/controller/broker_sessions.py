@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from klamm.log.machine import CancelTimer, Decision, SetTimer
+from klamm.log.state_machine import CancelTimer, Decision, SetTimer
 from klamm.metadata.image.cluster import BrokerRegistration
 from klamm.metadata.image.image import MetadataImage
 from klamm.tuples import NamedTuple

@@ -16,7 +16,7 @@ from klamm.kproto.messages.broker_heartbeat import BrokerHeartbeatRequest, Broke
 from klamm.kproto.messages.broker_registration import BrokerRegistrationRequest
 from klamm.kproto.metadata_records import BrokerRegistrationChangeRecord, UnregisterBrokerRecord
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata.controller.broker_registration import check_registration, registration_record
 from klamm.metadata.controller.broker_sessions import BrokerSessions, SessionKey, Timers
 from klamm.metadata.controller.directories import DirectoryControl

@@ -16,7 +16,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest, AlterClientQuotasResponse
 from klamm.kproto.metadata_records import ClientQuotaRecord
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata.controller.hash_order import in_hash_order
 from klamm.metadata.image.client_quotas import CLIENT_ID, ENTITY_TYPES, IP, USER
 from klamm.metadata.image.image import MetadataImage

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from klamm.kproto.metadata_records import AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision, Driver, SetTimer, bound
+from klamm.log.state_machine import Decision, Driver, SetTimer, bound
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Steps, Work, in_parts
+from klamm.runtime.steps import Scheduler, Work, in_parts
 
 if TYPE_CHECKING:
     pass
@@ -32,7 +32,7 @@ _REASON_LENGTH_MAX: Final = 1000
 class Commands:
     """Runs commands on the `driver` of the controller."""
 
-    def __init__(self, driver: Driver[Message], steps: Steps) -> None:
+    def __init__(self, driver: Driver[Message], steps: Scheduler) -> None:
         self._driver, self._steps, self._clock = driver, steps, steps.clock
         self.times: deque[tuple[float, float]] = deque(maxlen=1000)
         """How long the last commands have waited, and how long their first steps took, in milliseconds."""

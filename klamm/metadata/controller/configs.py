@@ -13,7 +13,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.metadata_records import ClearElrRecord, ConfigRecord
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata.controller.config_changes import (
     CHANGES_MAX,
     SET,

@@ -15,7 +15,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.metadata_records import DelegationTokenRecord, RemoveDelegationTokenRecord
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import uuid_text
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata.features import is_delegation_token_supported
 from klamm.metadata.image.image import MetadataImage
 from klamm.runtime.entropy import Entropy

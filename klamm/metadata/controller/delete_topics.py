@@ -8,7 +8,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import info
 from klamm.kproto.messages.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
 from klamm.kproto.schema import ZERO_UUID, Message
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata.controller.topics import TopicControl
 from klamm.metadata.image.topics import TopicsImage
 from klamm.runtime.reply import Reply

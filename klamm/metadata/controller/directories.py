@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from klamm.kproto import errors
 from klamm.kproto.metadata_records import BrokerRegistrationChangeRecord
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata.controller.leadership import Leadership
 from klamm.metadata.image.cluster import BrokerRegistration
 from klamm.metadata.image.image import MetadataImage

@@ -12,7 +12,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision, SetTimer
+from klamm.log.state_machine import Decision, SetTimer
 from klamm.metadata.controller.leadership import Leadership, select
 from klamm.metadata.controller.partition_change import Election, Target, change_partition
 from klamm.metadata.image.image import MetadataImage

@@ -14,7 +14,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
 from klamm.kproto.metadata_records import ConfigRecord, FeatureLevelRecord, NoOpRecord
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata import features
 from klamm.metadata.controller.hash_order import in_hash_order
 from klamm.metadata.controller.leadership import MIN_INSYNC_REPLICAS

@@ -20,7 +20,7 @@ from klamm.kproto.messages.list_partition_reassignments import (
 )
 from klamm.kproto.metadata_records import PartitionChangeRecord
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata.controller.leadership import Leadership
 from klamm.metadata.controller.manual_assignment import check_manual_assignment, misassigned
 from klamm.metadata.controller.partition_change import Election, Target, change_partition

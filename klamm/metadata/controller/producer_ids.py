@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from klamm.kproto.metadata_records import ProducerIdsRecord
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata.controller.brokers import BrokerControl
 from klamm.metadata.image.image import MetadataImage
 from klamm.tuples import NamedTuple

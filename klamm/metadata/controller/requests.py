@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from klamm.kproto import apis, errors
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.runtime.steps import Work
 
 if TYPE_CHECKING:

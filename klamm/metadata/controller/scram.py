@@ -13,7 +13,7 @@ from klamm.kproto.messages.alter_user_scram_credentials import (
 )
 from klamm.kproto.metadata_records import RemoveUserScramCredentialRecord, UserScramCredentialRecord
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata.image.image import MetadataImage
 from klamm.metadata.scram_keys import HASHES, ITERATIONS_MAX, ITERATIONS_MIN, keys_of
 from klamm.runtime.steps import Pace, Work

@@ -15,7 +15,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.kproto.metadata_records import RemoveTopicRecord, TopicRecord
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata.controller.config_changes import CHANGES_MAX, SET, Alteration, ConfigRules, Failure
 from klamm.metadata.controller.configs import ConfigControl
 from klamm.metadata.controller.manual_assignment import check_manual_assignment, misassigned

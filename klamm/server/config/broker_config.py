@@ -14,7 +14,7 @@ from functools import cached_property
 from types import MappingProxyType
 from typing import Final, cast
 
-from klamm.server.config import broker_rules, environment, foreign, profiles
+from klamm.server.config import broker_rules, environment, profiles, third_party
 from klamm.server.config.addresses import Address, parse_address, parse_voters
 from klamm.server.config.client_listener import listeners_for, with_address
 from klamm.server.config.definitions import BROKER, definitions, unknown
@@ -32,7 +32,7 @@ from klamm.server.config.listeners import (
 from klamm.server.config.properties import Property
 from klamm.server.config.setting import DEFAULT, DYNAMIC, ENVIRONMENT, OVERRIDE, PROFILE, PROPERTIES, Origin, Setting
 from klamm.server.config.system_properties import not_applied, system_properties
-from klamm.server.config.unserved import refuse_unserved
+from klamm.server.config.unsupported import refuse_unserved
 from klamm.server.config.values import ConfigError, Paths, parse, split_list
 from klamm.system.paths import absolute
 
@@ -316,7 +316,7 @@ class _Loading:
         secret = ""
         for name, text, line in properties:
             key = prefixed_key(name)
-            if secret and key is None and foreign.warning_for(name) is None and not re.fullmatch(_NAME, name):
+            if secret and key is None and third_party.warning_for(name) is None and not re.fullmatch(_NAME, name):
                 # The error about an unknown name would show a part of the secret.
                 expected = f"a backslash at the end of each line but the last: {file_name} line {line} is no setting"
                 raise ConfigError(secret, None, expected)
@@ -372,7 +372,7 @@ class _Loading:
         return {name: setting.text for name, setting in self.settings.items()}
 
     def _add_unknown(self, name: str, text: str, origin: Origin) -> None:
-        warning = foreign.warning_for(name)
+        warning = third_party.warning_for(name)
         if warning is None:
             error = unknown(BROKER, name, origin.place)
             if origin.layer != ENVIRONMENT:

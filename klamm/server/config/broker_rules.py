@@ -15,7 +15,7 @@ from klamm.server.config.definitions import TOPIC
 from klamm.server.config.layers import inherited_values
 from klamm.server.config.resource_rules import check_tiered_retention
 from klamm.server.config.setting import DYNAMIC, PROFILE
-from klamm.server.config.unserved import UnservedError, refusals
+from klamm.server.config.unsupported import UnsupportedSettingError, refusals
 from klamm.server.config.values import REQUIREMENT, ConfigError
 
 if TYPE_CHECKING:
@@ -100,7 +100,7 @@ def _check_protection(config: BrokerConfig) -> None:
     """Refuse dynamic changes of settings that would be refused at the start."""
     if any(config.origin(name).layer == DYNAMIC for name in config.static):
         for name, value, reason in refusals(config.static):
-            raise UnservedError(name, value, reason, config.origin(name).place)
+            raise UnsupportedSettingError(name, value, reason, config.origin(name).place)
 
 
 def _check_identity(config: BrokerConfig) -> None:

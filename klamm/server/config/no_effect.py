@@ -13,7 +13,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.server.config.definitions import BROKER, Kind, definitions
 from klamm.server.config.listener_settings import prefixed_key, security_key
-from klamm.server.config.unserved import refusals
+from klamm.server.config.unsupported import refusals
 from klamm.server.config.values import ConfigError, parse
 
 log = logging.getLogger(__name__)

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from klamm.kproto.request import RequestContext
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.metadata.image.image import MetadataImage
-    from klamm.server.fetching.fetch_sessions import Want
+    from klamm.server.fetching.fetch_sessions import CachedPartition
 
 Topic = FetchResponse.FetchableTopicResponse
 Data = Topic.PartitionData
@@ -34,7 +34,7 @@ def unreadable(index: int, code: int) -> Data:
     return Data(partition_index=index, error_code=code, high_watermark=-1, aborted_transactions=None, records=b"")
 
 
-def diverging_epoch(log: PartitionLog, want: Want) -> Data.EpochEndOffset | None:
+def diverging_epoch(log: PartitionLog, want: CachedPartition) -> Data.EpochEndOffset | None:
     """Where the log diverges from that of a client that sent its last epoch, if it does (KIP-595).
 
     Raises KafkaError (OFFSET_OUT_OF_RANGE).
@@ -51,7 +51,7 @@ def diverging_epoch(log: PartitionLog, want: Want) -> Data.EpochEndOffset | None
 
 
 def fetch_response(
-    results: Iterable[tuple[Want, Data]],
+    results: Iterable[tuple[CachedPartition, Data]],
     session_id: int,
     version: int,
     image: MetadataImage | None,
@@ -64,7 +64,7 @@ def fetch_response(
     """
     topics: list[Topic] = []
     name: str | bytes | None = None
-    lost: list[tuple[Want, Data]] = []
+    lost: list[tuple[CachedPartition, Data]] = []
     for want, data in results:
         if want.topic != name:
             name, rows = want.topic, [data]
@@ -86,7 +86,10 @@ def fetch_response(
 
 
 def _name_leaders(
-    response: FetchResponse, lost: list[tuple[Want, Data]], image: MetadataImage | None, client: RequestContext | None
+    response: FetchResponse,
+    lost: list[tuple[CachedPartition, Data]],
+    image: MetadataImage | None,
+    client: RequestContext | None,
 ) -> None:
     nodes: dict[int, FetchResponse.NodeEndpoint] = {}
     for want, data in lost:

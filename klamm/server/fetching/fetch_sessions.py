@@ -28,7 +28,7 @@ _PART: Final = 200
 Key = tuple["str | bytes", int]
 
 
-class Want:
+class CachedPartition:
     """One partition of a fetch: what was requested, and what the last response contained."""
 
     __slots__ = (
@@ -66,7 +66,7 @@ class Session:
 
     __slots__ = ("by_id", "epoch", "id", "last_used_ms", "owner", "replica_id", "wants")
 
-    def __init__(self, session_id: int, by_id: bool, wants: dict[Key, Want], now_ms: float) -> None:
+    def __init__(self, session_id: int, by_id: bool, wants: dict[Key, CachedPartition], now_ms: float) -> None:
         self.id = session_id
         self.by_id = by_id
         self.wants = wants
@@ -76,20 +76,20 @@ class Session:
         self.owner = ""
         """The principal that has begun a consumer's session."""
 
-    def make_want(self, topic: str | bytes, requested: FetchRequest.FetchTopic.FetchPartition) -> Want:
-        return Want(topic, requested)
+    def make_want(self, topic: str | bytes, requested: FetchRequest.FetchTopic.FetchPartition) -> CachedPartition:
+        return CachedPartition(topic, requested)
 
-    def updated(self, key: Key, want: Want) -> None:
+    def updated(self, key: Key, want: CachedPartition) -> None:
         """A request changes a partition that is fetched already."""
 
-    def forgotten(self, key: Key, want: Want) -> None:
+    def forgotten(self, key: Key, want: CachedPartition) -> None:
         """A partition is not fetched any more."""
 
     def closed(self) -> None:
         """The session has ended."""
 
 
-NewSession = Callable[[int, bool, "dict[Key, Want]", float], Session]
+NewSession = Callable[[int, bool, "dict[Key, CachedPartition]", float], Session]
 """(id, by_id, wants, now_ms): a consumer's session, or another kind."""
 
 
@@ -98,7 +98,7 @@ class Fetch:
 
     __slots__ = ("incremental", "session", "session_id", "wants")
 
-    def __init__(self, wants: dict[Key, Want], session: Session | None, incremental: bool) -> None:
+    def __init__(self, wants: dict[Key, CachedPartition], session: Session | None, incremental: bool) -> None:
         self.wants = wants
         self.session = session
         self.session_id = session.id if session else 0
@@ -143,7 +143,7 @@ class FetchSessions:
                 for topic in request.topics:
                     name: str | bytes = topic.topic_id if by_id else topic.topic
                     for requested in topic.partitions:
-                        wants[name, requested.partition] = Want(name, requested)
+                        wants[name, requested.partition] = CachedPartition(name, requested)
                 return Fetch(wants, None, False)
             session = new(0, by_id, {}, now_ms)
             for key, requested in _requested(request, by_id):
@@ -183,7 +183,7 @@ class FetchSessions:
             for key, requested in part:
                 want = wants.get(key)
                 if want is None:
-                    wants[key] = Want(key[0], requested)
+                    wants[key] = CachedPartition(key[0], requested)
                 else:
                     want.update(requested)
             yield

@@ -13,7 +13,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
 from klamm.server.fetching.fetch_responses import Data, diverging_epoch, fetch_response, missing, unreadable
-from klamm.server.fetching.follower_sessions import FollowerSession, FollowerWant
+from klamm.server.fetching.follower_sessions import FollowerPartition, FollowerSession
 
 if TYPE_CHECKING:
     from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.server.broker import Broker
-    from klamm.server.fetching.fetch_sessions import Key, Want
+    from klamm.server.fetching.fetch_sessions import CachedPartition, Key
     from klamm.server.replication.partition import Partition
 
 log = logging.getLogger(__name__)
@@ -43,7 +43,7 @@ def serve(broker: Broker, context: RequestContext, request: FetchRequest) -> Fet
     by_id = context.api_version >= _TOPIC_IDS_SINCE
     replicas, now_ms = broker.replicas, broker.clock.monotonic_ms()
 
-    def new_session(session_id: int, by_id: bool, wants: dict[Key, Want], now_ms: float) -> FollowerSession:
+    def new_session(session_id: int, by_id: bool, wants: dict[Key, CachedPartition], now_ms: float) -> FollowerSession:
         return FollowerSession(session_id, by_id, wants, now_ms, replica_id=replica_id, wake_later=replicas.wake_later)
 
     fetch = broker.fetch_sessions.begin(request, by_id, now_ms, new_session)
@@ -84,7 +84,7 @@ class _FollowerFetch:
         self._broker, self._context, self._request, self._session = broker, context, request, session
         self._epoch = replica_epoch
         self._incremental = incremental
-        self._results: dict[Key, tuple[FollowerWant, Data]] = {}
+        self._results: dict[Key, tuple[FollowerPartition, Data]] = {}
         self._throttled_bytes = 0
 
     def begin(self, now_ms: float) -> FetchResponse | Reply[Message | None]:
@@ -124,7 +124,7 @@ class _FollowerFetch:
         session, context = self._session, self._context
         if not session.id:
             for want in session.wants.values():
-                assert isinstance(want, FollowerWant)
+                assert isinstance(want, FollowerPartition)
                 want.leave()
         replicas = self._broker.replicas
         if self._throttled_bytes:
@@ -165,7 +165,7 @@ class _FollowerFetch:
                 del session.changed[key]
         return is_urgent or self._is_full or total >= min(request.min_bytes, max_bytes)
 
-    def _is_settled(self, want: FollowerWant, data: Data) -> bool:
+    def _is_settled(self, want: FollowerPartition, data: Data) -> bool:
         """Whether the partition need not be read again before it calls `on_change`: `data` is up to date.
 
         A follower out of sync may join the ISR as soon as the metadata allows it, without a call of the partition.
@@ -179,7 +179,7 @@ class _FollowerFetch:
             and self._session.replica_id in partition.isr
         )
 
-    def _read_one(self, want: FollowerWant, left: int, is_first: bool, is_arrival: bool, is_stale: bool) -> Data:
+    def _read_one(self, want: FollowerPartition, left: int, is_first: bool, is_arrival: bool, is_stale: bool) -> Data:
         try:
             partition = self._find(want)
         except KafkaError as error:
@@ -201,7 +201,9 @@ class _FollowerFetch:
             log.exception("could not read %s-%d for broker %d", partition.topic, want.index, self._session.replica_id)
             return unreadable(want.index, errors.UNKNOWN_SERVER_ERROR)
 
-    def _read_log(self, partition: Partition, want: FollowerWant, left: int, is_first: bool, is_arrival: bool) -> Data:
+    def _read_log(
+        self, partition: Partition, want: FollowerPartition, left: int, is_first: bool, is_arrival: bool
+    ) -> Data:
         log, replica_id = partition.log, self._session.replica_id
         diverging = diverging_epoch(log, want) if want.last_fetched_epoch >= 0 else None
         if diverging is not None:
@@ -230,7 +232,7 @@ class _FollowerFetch:
         self._throttled_bytes += len(found)
         return found
 
-    def _find(self, want: FollowerWant) -> Partition:
+    def _find(self, want: FollowerPartition) -> Partition:
         replicas = self._broker.replicas
         if isinstance(want.topic, bytes):
             return replicas.by_id(want.topic, want.index)
@@ -243,7 +245,7 @@ def _has_more(log: PartitionLog, offset: int, size: int) -> bool:
     return start is not None and (start[0] is not log.active_segment or start[0].written_size > start[1] + size)
 
 
-def _data(want: FollowerWant, log: PartitionLog, found: bytes | bytearray | memoryview) -> Data:
+def _data(want: FollowerPartition, log: PartitionLog, found: bytes | bytearray | memoryview) -> Data:
     return Data(
         partition_index=want.index,
         error_code=errors.NONE,

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
-from klamm.server.fetching.fetch_sessions import Key, Session, Want
+from klamm.server.fetching.fetch_sessions import CachedPartition, Key, Session
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -31,7 +31,7 @@ class Waiting(Protocol):
         ...
 
 
-class FollowerWant(Want):
+class FollowerPartition(CachedPartition):
     """One partition that a follower fetches; a `Watcher` of it."""
 
     __slots__ = ("follower_log_start", "partition", "session")
@@ -99,7 +99,7 @@ class FollowerSession(Session):
         self,
         session_id: int,
         by_id: bool,
-        wants: dict[Key, Want],
+        wants: dict[Key, CachedPartition],
         now_ms: float,
         *,
         replica_id: int,
@@ -107,7 +107,7 @@ class FollowerSession(Session):
     ) -> None:
         super().__init__(session_id, by_id, wants, now_ms)
         self.replica_id = replica_id
-        self.changed: dict[Key, FollowerWant] = {}
+        self.changed: dict[Key, FollowerPartition] = {}
         self.waiting: Waiting | None = None
         self.last_fetch_ms = float("-inf")
         """When it last fetched with the broker epoch of the metadata."""
@@ -116,17 +116,17 @@ class FollowerSession(Session):
         self._wake_later = wake_later
         self._will_wake = False
 
-    def make_want(self, topic: str | bytes, requested: FetchRequest.FetchTopic.FetchPartition) -> FollowerWant:
-        want = FollowerWant(topic, requested, self)
+    def make_want(self, topic: str | bytes, requested: FetchRequest.FetchTopic.FetchPartition) -> FollowerPartition:
+        want = FollowerPartition(topic, requested, self)
         self.changed[topic, want.index] = want
         return want
 
-    def updated(self, key: Key, want: Want) -> None:
-        assert isinstance(want, FollowerWant)
+    def updated(self, key: Key, want: CachedPartition) -> None:
+        assert isinstance(want, FollowerPartition)
         self.changed[key] = want
 
-    def forgotten(self, key: Key, want: Want) -> None:
-        assert isinstance(want, FollowerWant)
+    def forgotten(self, key: Key, want: CachedPartition) -> None:
+        assert isinstance(want, FollowerPartition)
         self.changed.pop(key, None)
         want.leave()
 
@@ -146,7 +146,7 @@ class FollowerSession(Session):
     def closed(self) -> None:
         """The session has ended."""
         for want in self.wants.values():
-            assert isinstance(want, FollowerWant)
+            assert isinstance(want, FollowerPartition)
             want.leave()
         if self.waiting is not None:
             self.waiting.finish()

@@ -12,7 +12,7 @@ from klamm.runtime.steps import Work, in_parts
 if TYPE_CHECKING:
     from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
     from klamm.server.fetching.fetch_responses import Data
-    from klamm.server.fetching.fetch_sessions import Fetch, FetchSessions, Want
+    from klamm.server.fetching.fetch_sessions import CachedPartition, Fetch, FetchSessions
 
 LARGE: Final = 500
 """Partitions that are read at once."""
@@ -25,10 +25,10 @@ class Reading(Protocol):
     """A fetch, as `handlers/fetch.py` has it. `results` are of what was read last."""
 
     fetch: Fetch
-    results: list[tuple[Want, Data]]
+    results: list[tuple[CachedPartition, Data]]
 
     def begin(self) -> None: ...
-    def read(self, wants: Sequence[Want]) -> bool: ...
+    def read(self, wants: Sequence[CachedPartition]) -> bool: ...
     def wait(self, done: Callable[[], None], *, has_moved: bool) -> bool: ...
     def response(self) -> FetchResponse: ...
 
@@ -69,13 +69,13 @@ def read_and_respond(reading: Reading) -> Work[FetchResponse]:
     return whole or reading.response()
 
 
-def _read(reading: Reading) -> Work[tuple[bool, list[Want], list[int]]]:
+def _read(reading: Reading) -> Work[tuple[bool, list[CachedPartition], list[int]]]:
     """Returns whether that is enough, the partitions, and the mark of each when it was read."""
     is_enough = False
     wants = list(reading.fetch.wants.values())
     marks: list[int] = []
-    found: list[tuple[Want, Data]] = []
-    absent: dict[int, list[tuple[Want, Data]]] = {code: [] for code in _ABSENT}
+    found: list[tuple[CachedPartition, Data]] = []
+    absent: dict[int, list[tuple[CachedPartition, Data]]] = {code: [] for code in _ABSENT}
     reading.begin()
     for part in in_parts(wants, _PART):
         is_enough |= reading.read(part)
@@ -87,7 +87,7 @@ def _read(reading: Reading) -> Work[tuple[bool, list[Want], list[int]]]:
     return is_enough, wants, marks
 
 
-def _marks(wants: Sequence[Want]) -> list[int]:
+def _marks(wants: Sequence[CachedPartition]) -> list[int]:
     """For each partition, a number that changes when more of it can be read."""
     return [
         -1 if (replica := want.replica) is None else replica.log.high_watermark + replica.log.last_stable_offset

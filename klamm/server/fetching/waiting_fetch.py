@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from klamm.kproto.request import LongPoll
     from klamm.log.segment.segment import LogSegment
     from klamm.runtime.clock import Clock
-    from klamm.server.fetching.fetch_sessions import Want
+    from klamm.server.fetching.fetch_sessions import CachedPartition
     from klamm.server.replication.replica import Replica
 
 _ENOUGH: Final = 1 << 62
@@ -27,7 +27,7 @@ class _Watch:
 
     __slots__ = ("end", "fetch", "replica", "size", "start", "want")
 
-    def __init__(self, fetch: WaitingFetch, want: Want, replica: Replica) -> None:
+    def __init__(self, fetch: WaitingFetch, want: CachedPartition, replica: Replica) -> None:
         self.fetch, self.want, self.replica = fetch, want, replica
         self.end = want.fetch_offset
         """What was visible when `size` was counted."""
@@ -51,8 +51,8 @@ class WaitingFetch:
         self,
         min_bytes: int,
         isolation_level: int,
-        wants: Iterable[Want],
-        find: Callable[[Want], Replica],
+        wants: Iterable[CachedPartition],
+        find: Callable[[CachedPartition], Replica],
         done: Callable[[], None],
     ) -> None:
         self._min_bytes, self._isolation_level = min_bytes, isolation_level

@@ -8,7 +8,7 @@ from klamm.runtime.steps import Pace, Work
 from klamm.server.broker import Broker
 from klamm.server.config.definitions import CLIENT_QUOTA
 from klamm.server.config.no_effect import warn_of_change
-from klamm.server.network.portions import completed
+from klamm.server.network.split_requests import completed
 
 
 def handle(

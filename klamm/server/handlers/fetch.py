@@ -28,7 +28,7 @@ from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
 from klamm.server.fetching import follower_fetch, large_fetch
 from klamm.server.fetching.fetch_responses import Data, Topic, diverging_epoch, fetch_response, missing, unreadable
-from klamm.server.fetching.fetch_sessions import Fetch, Want
+from klamm.server.fetching.fetch_sessions import CachedPartition, Fetch
 from klamm.server.fetching.waiting_fetch import WaitingFetch
 from klamm.server.replication.partition import Partition
 from klamm.server.replication.preferred_replica import NO_PREFERENCE, preferred_replica
@@ -110,7 +110,7 @@ class _Reading:
         """Discard what was read."""
         self._size = 0
 
-    def read(self, wants: Iterable[Want], may_wait: bool = False) -> bool:
+    def read(self, wants: Iterable[CachedPartition], may_wait: bool = False) -> bool:
         """Read partitions, after others since `begin`; True when there are enough bytes, or an error.
 
         The loop is written for partitions without news, of which there can be thousands. If the fetch `may_wait`, their
@@ -123,8 +123,8 @@ class _Reading:
         )
         by_rack, reads_followers = replicas.selects_by_rack, self._context.api_version >= _READ_FROM_FOLLOWERS_SINCE
         is_urgent = False
-        results: list[tuple[Want, Data]] = []
-        absent: list[tuple[Want, Data]] = []
+        results: list[tuple[CachedPartition, Data]] = []
+        absent: list[tuple[CachedPartition, Data]] = []
         for want in wants:
             try:
                 replica = want.replica = (
@@ -169,7 +169,7 @@ class _Reading:
         self.results = results
         return is_urgent or self._size >= self._request.min_bytes or self._size >= self._max_bytes
 
-    def _read_log(self, log: PartitionLog, want: Want, end: int) -> FetchData:
+    def _read_log(self, log: PartitionLog, want: CachedPartition, end: int) -> FetchData:
         """Raises KafkaError."""
         size = self._size
         left = max(0, self._max_bytes - size) if size else self._max_bytes
@@ -188,13 +188,13 @@ class _Reading:
         self._size = size + len(found.data)
         return found
 
-    def _not_found(self, want: Want, code: int) -> Data:
+    def _not_found(self, want: CachedPartition, code: int) -> Data:
         if want.replica is not None:
             want.name, want.replica = want.replica.topic, None
         code = self._code(want, code)
         return (missing if code in _NOT_THERE else unreadable)(want.index, code)
 
-    def _code(self, want: Want, code: int) -> int:
+    def _code(self, want: CachedPartition, code: int) -> int:
         """The error for a partition. If a session's topic id is unknown now, its topic was deleted or created again."""
         if code != errors.UNKNOWN_TOPIC_ID or want.name is None:
             return code
@@ -202,7 +202,7 @@ class _Reading:
         is_replaced = image is not None and want.name in image.topics.by_name
         return errors.INCONSISTENT_TOPIC_ID if is_replaced else errors.UNKNOWN_TOPIC_OR_PARTITION
 
-    def _advice(self, replica: Replica, want: Want) -> Data | None:
+    def _advice(self, replica: Replica, want: CachedPartition) -> Data | None:
         """The row that sends the client to another replica or an earlier offset, if it needs one. Raises KafkaError."""
         if code := replica.check_epoch(max(want.leader_epoch, -1)):
             raise KafkaError(code)
@@ -218,14 +218,14 @@ class _Reading:
             data.diverging_epoch = diverging
         return data
 
-    def _preferred(self, partition: Partition, want: Want) -> int:
+    def _preferred(self, partition: Partition, want: CachedPartition) -> int:
         request, context = self._request, self._context
         if context.api_version < _READ_FROM_FOLLOWERS_SINCE:
             return NO_PREFERENCE
         image = self._broker.replicas.image
         return preferred_replica(image, partition, request.rack_id, want.fetch_offset, context.listener_name)
 
-    def _find(self, want: Want) -> Replica:
+    def _find(self, want: CachedPartition) -> Replica:
         replicas = self._broker.replicas
         if self._context.api_version >= _READ_FROM_FOLLOWERS_SINCE:
             return replicas.readable(want.topic, want.index)
@@ -292,7 +292,7 @@ class _Reading:
             self.reply.resolve(encoded)
 
 
-def _data(want: Want, log: PartitionLog, found: FetchData, isolation_level: int) -> Data:
+def _data(want: CachedPartition, log: PartitionLog, found: FetchData, isolation_level: int) -> Data:
     aborted: list[Data.AbortedTransaction] | None = [] if isolation_level else None
     if found.aborted:
         aborted = [
@@ -309,7 +309,7 @@ def _data(want: Want, log: PartitionLog, found: FetchData, isolation_level: int)
     )
 
 
-def _failed(replica: Replica, want: Want, error: Exception) -> Data:
+def _failed(replica: Replica, want: CachedPartition, error: Exception) -> Data:
     if isinstance(error, KafkaError):
         return unreadable(want.index, error.code)
     replica.failed_fetch_count += 1

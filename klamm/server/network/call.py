@@ -17,10 +17,10 @@ from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
 from klamm.server.network.error_responses import error_response_in_steps
 from klamm.server.network.policies import NO_POLICIES
-from klamm.server.network.portions import completed, handle_in_portions
 from klamm.server.network.request_counts import RequestCount
 from klamm.server.network.responses import decoded_response, encode_long_response
 from klamm.server.network.routes import KnownHeader, find_route
+from klamm.server.network.split_requests import completed, handle_in_portions
 from klamm.server.quotas.mutations import add_results
 from klamm.server.quotas.quota import Quota
 from klamm.server.quotas.throttle import Usage

@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.network.address_hint import AddressHint
+    from klamm.server.network.auto_advertise import ReachedAddresses
     from klamm.server.network.connection import Connection
-    from klamm.server.network.reached_address import ReachedAddresses
     from klamm.server.network.responses import Encoded
     from klamm.server.network.routes import HandlerResult, SmallRequest
 

@@ -21,10 +21,10 @@ from klamm.server.config.listeners import Endpoint as ConfiguredEndpoint
 from klamm.server.config.node_settings import has_other_machines, names_a_machine
 from klamm.server.config.values import ConfigError
 from klamm.server.network.address_hint import AddressHint
+from klamm.server.network.auto_advertise import ReachedAddresses, port_mapping_sources
 from klamm.server.network.dispatch import Dispatcher
 from klamm.server.network.listener import Limits, Listener, Server
 from klamm.server.network.memory import RequestMemory
-from klamm.server.network.reached_address import ReachedAddresses, port_mapping_sources
 from klamm.server.quotas.connection_limits import connection_limits
 from klamm.server.quotas.connection_quotas import ConnectionQuotas
 from klamm.server.security.outgoing import follow_stores

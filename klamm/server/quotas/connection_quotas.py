@@ -48,7 +48,7 @@ class Limits(NamedTuple):
     """`connection_creation_rate` of addresses, "" for all others."""
 
 
-class Door(Protocol):
+class Acceptor(Protocol):
     """A listener that accepts connections."""
 
     def pause(self) -> None:
@@ -65,7 +65,7 @@ class Door(Protocol):
 class _Listener:
     """The counts of one listener."""
 
-    def __init__(self, door: Door, rate: Rate) -> None:
+    def __init__(self, door: Acceptor, rate: Rate) -> None:
         self.door = door
         self.count = 0
         self.rate = rate
@@ -126,7 +126,7 @@ class ConnectionQuotas:
 
     # -- listeners --
 
-    def add(self, name: str, door: Door) -> None:
+    def add(self, name: str, door: Acceptor) -> None:
         """A listener opens."""
         self._listeners[name] = _Listener(door, self._new_rate())
 

@@ -48,7 +48,7 @@ class FetcherSettings(NamedTuple):
     socket_timeout_ms: int = 30_000
 
 
-class FetcherPorts(NamedTuple):
+class FetcherDependencies(NamedTuple):
     """What a fetcher needs of its broker."""
 
     node_id: int
@@ -64,7 +64,7 @@ class FetcherPorts(NamedTuple):
 class ReplicaFetcher:
     """Fetcher number `index` of those that fetch from broker `leader_id`."""
 
-    def __init__(self, ports: FetcherPorts, leader_id: int, index: int) -> None:
+    def __init__(self, ports: FetcherDependencies, leader_id: int, index: int) -> None:
         self._ports = ports
         self._leader_id = leader_id
         self._client_id = f"broker-{ports.node_id}-fetcher-{index}"

@@ -10,13 +10,13 @@ from klamm.server.replication.replica_fetcher import ReplicaFetcher
 if TYPE_CHECKING:
     from klamm.server.replication.fetched_partition import Key
     from klamm.server.replication.followed_partition import FollowedPartition
-    from klamm.server.replication.replica_fetcher import FetcherPorts
+    from klamm.server.replication.replica_fetcher import FetcherDependencies
 
 
 class ReplicaFetchers:
     """Distributes followed partitions among fetchers."""
 
-    def __init__(self, ports: FetcherPorts, fetchers_per_leader: int) -> None:
+    def __init__(self, ports: FetcherDependencies, fetchers_per_leader: int) -> None:
         self._ports = ports
         self._per_leader = fetchers_per_leader
         self._fetchers: dict[tuple[int, int], ReplicaFetcher] = {}

@@ -22,7 +22,7 @@ from klamm.server.replication.followed_partition import FollowedPartition
 from klamm.server.replication.leadership import Leadership
 from klamm.server.replication.log_dir_moves import LogDirMoves
 from klamm.server.replication.replica_index import ReplicaIndex
-from klamm.server.replication.replication_context import ReplicationContext, ReplicationPorts
+from klamm.server.replication.replication_context import ReplicationContext, ReplicationDependencies
 
 if TYPE_CHECKING:
     from klamm.log.dirs.log_dirs import LogDirs
@@ -47,7 +47,7 @@ class Replicas(ReplicaIndex):
     """`ports` None: the broker does not replicate with others."""
 
     def __init__(
-        self, node_id: int, log_dirs: LogDirs, settings: Settings, ports: ReplicationPorts | None = None
+        self, node_id: int, log_dirs: LogDirs, settings: Settings, ports: ReplicationDependencies | None = None
     ) -> None:
         super().__init__()
         self._node_id = node_id

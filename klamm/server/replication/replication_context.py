@@ -1,6 +1,6 @@
 """What the replicas of a broker share: the metadata's view of brokers, ISR changes, fetchers, throttles, wakeups.
 
-Without `ReplicationPorts` the broker sends no requests. That is enough for partitions with one replica.
+Without `ReplicationDependencies` the broker sends no requests. That is enough for partitions with one replica.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ log = logging.getLogger(__name__)
 RACK_AWARE = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
 
 
-class ReplicationPorts(NamedTuple):
+class ReplicationDependencies(NamedTuple):
     """What replication with other brokers needs. `broker_epoch`: this broker's, -1 before it is registered."""
 
     channels: Channels
@@ -45,7 +45,7 @@ class ReplicationPorts(NamedTuple):
 class ReplicationContext:
     """The `PartitionContext` of all partitions of one broker. `image` is replaced with every metadata change."""
 
-    def __init__(self, node_id: int, settings: Settings, clock: Clock, ports: ReplicationPorts | None) -> None:
+    def __init__(self, node_id: int, settings: Settings, clock: Clock, ports: ReplicationDependencies | None) -> None:
         self.image: MetadataImage | None = None
         self.clock = clock
         self._node_id = node_id
@@ -73,11 +73,11 @@ class ReplicationContext:
         self._timer: Timer | None = None
         self._is_closed = False
 
-    def _new_fetchers(self, ports: ReplicationPorts) -> ReplicaFetchers:
+    def _new_fetchers(self, ports: ReplicationDependencies) -> ReplicaFetchers:
         with importing():
             from klamm.server.network.broker_channels import BrokerChannels
             from klamm.server.replication.following import fetch_version
-            from klamm.server.replication.replica_fetcher import FetcherPorts, FetcherSettings
+            from klamm.server.replication.replica_fetcher import FetcherDependencies, FetcherSettings
             from klamm.server.replication.replica_fetchers import ReplicaFetchers
 
         settings = FetcherSettings(
@@ -88,7 +88,7 @@ class ReplicationContext:
             backoff_ms=self._int("replica.fetch.backoff.ms"),
             socket_timeout_ms=self._int("replica.socket.timeout.ms"),
         )
-        fetcher_ports = FetcherPorts(
+        fetcher_ports = FetcherDependencies(
             self._node_id,
             BrokerChannels(ports.channels, self.endpoint),
             settings,

@@ -15,7 +15,7 @@ from klamm.kproto.uuids import ZERO
 from klamm.metadata.image.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from klamm.runtime.steps import Work, in_parts
 from klamm.server.network.error_responses import error_rows, refusal
-from klamm.server.network.portions import completed
+from klamm.server.network.split_requests import completed
 from klamm.server.security.access import Check
 from klamm.server.security.permissions import CLUSTER, Authorizer, Operation, Resource, ResourceType, log_denial
 from klamm.tuples import NamedTuple

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
-    from klamm.log.machine import Decision
+    from klamm.log.state_machine import Decision
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.security.permissions import Operation, ResourceType

@@ -49,7 +49,7 @@ class ShareStates(Protocol):
     def send(self, request: Any, /) -> Reply[Any]: ...
 
 
-class SharePorts(NamedTuple):
+class ShareDependencies(NamedTuple):
     """What the share partitions of one broker share."""
 
     kafka_clock: Clock
@@ -79,7 +79,7 @@ class SharePartition:
     """Its methods may be called once `is_loaded`. `failure` is set if the state cannot be loaded or stored any more."""
 
     def __init__(
-        self, group_id: str, partition: Partition, ports: SharePorts, settings: Callable[[], ShareGroupSettings]
+        self, group_id: str, partition: Partition, ports: ShareDependencies, settings: Callable[[], ShareGroupSettings]
     ) -> None:
         self.key = SharePartitionKey(group_id, partition.topic_id, partition.index)
         self.partition = partition

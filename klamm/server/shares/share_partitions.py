@@ -12,7 +12,7 @@ from klamm.metadata.image.image import EMPTY
 from klamm.runtime.reply import Reply, gather
 from klamm.server.shares.dead_letters import DeadLetters
 from klamm.server.shares.share_group_settings import SettingsByGroup, ShareGroupSettings
-from klamm.server.shares.share_partition import SharePartition, SharePorts
+from klamm.server.shares.share_partition import ShareDependencies, SharePartition
 from klamm.server.shares.share_sessions import ConnectionKey, ShareSession, ShareSessions
 
 if TYPE_CHECKING:
@@ -65,7 +65,7 @@ class SharePartitions:
         if found is None:
             settings = partial(self.settings, key.group_id)
             broker = self._broker
-            ports = SharePorts(broker.kafka_clock, broker.share_states, self._dead_letters)
+            ports = ShareDependencies(broker.kafka_clock, broker.share_states, self._dead_letters)
             found = SharePartition(key.group_id, partition, ports, settings)
             self._by_key[key] = found
         if found.failure is not None:

@@ -11,7 +11,7 @@ from klamm.kproto.messages.delete_share_group_offsets import DeleteShareGroupOff
 from klamm.kproto.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
-from klamm.runtime.steps import Steps
+from klamm.runtime.steps import Scheduler
 from tests.coordinators.consumer.consumer_lab import ConsumerLab
 from tests.coordinators.group_lab import result
 
@@ -85,7 +85,7 @@ class ShareGroupLab(ConsumerLab):
 
     def done(self, work: Any) -> Any:
         """The response of a request that needs the share coordinator."""
-        response = Steps(self.clock).begin(work)
+        response = Scheduler(self.clock).begin(work)
         self.advance(1)
         return result(response)
 

@@ -13,7 +13,7 @@ from klamm.kproto.messages.broker_heartbeat import BrokerHeartbeatRequest
 from klamm.kproto.messages.broker_registration import BrokerRegistrationRequest
 from klamm.kproto.messages.unregister_broker import UnregisterBrokerRequest
 from klamm.kproto.schema import Message
-from klamm.log.machine import CancelTimer, Decision, SetTimer
+from klamm.log.state_machine import CancelTimer, Decision, SetTimer
 from klamm.metadata.controller.broker_sessions import SessionKey
 from klamm.metadata.controller.brokers import BrokerControl
 from klamm.metadata.controller.leadership import Leadership

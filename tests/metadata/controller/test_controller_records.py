@@ -20,7 +20,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.json_form import from_json, to_json
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import uuid_bytes
-from klamm.log.machine import CancelTimer, Decision, SetTimer
+from klamm.log.state_machine import CancelTimer, Decision, SetTimer
 from klamm.metadata.controller.broker_sessions import SessionKey
 from klamm.metadata.controller.config_changes import EffectiveConfig
 from klamm.metadata.controller.controller import Controller, ControllerSettings

@@ -10,7 +10,7 @@ from klamm.kproto import errors
 from klamm.kproto import metadata_records as m
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.elect_leaders import ElectLeadersRequest
-from klamm.log.machine import SetTimer
+from klamm.log.state_machine import SetTimer
 from klamm.metadata.controller.elections import ELECTIONS_MAX, ElectionControl, ElectionSettings
 from klamm.metadata.controller.leadership import Leadership
 from klamm.metadata.features import BOOTSTRAP

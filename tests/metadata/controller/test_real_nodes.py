@@ -24,7 +24,7 @@ from klamm.kproto.messages.broker_heartbeat import BrokerHeartbeatRequest
 from klamm.kproto.messages.broker_registration import BrokerRegistrationRequest
 from klamm.kproto.messages.elect_leaders import ElectLeadersRequest
 from klamm.kproto.schema import Message
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata.controller.controller import Controller, ControllerSettings
 from klamm.metadata.controller.topics import TopicDefaults
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage

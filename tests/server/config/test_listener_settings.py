@@ -7,7 +7,7 @@ import pytest
 from klamm.metadata.scram_arguments import parse_credential
 from klamm.server.config.broker_config import BrokerConfig, parse_overrides
 from klamm.server.config.properties import parse_properties
-from klamm.server.config.unserved import UnservedError
+from klamm.server.config.unsupported import UnsupportedSettingError
 from klamm.server.config.values import ConfigError
 
 NODE = "listeners=A://:1\nlistener.security.protocol.map=A:SASL_SSL\nsasl.enabled.mechanisms=PLAIN,OAUTHBEARER\n"
@@ -71,7 +71,7 @@ def test_restrictions_of_the_jvm_have_a_warning():
     ],
 )
 def test_a_class_that_checks_clients_is_refused(name):
-    with pytest.raises(UnservedError) as caught:
+    with pytest.raises(UnsupportedSettingError) as caught:
         load(f"listener.name.a.oauthbearer.sasl.server.callback.handler.class={VALIDATOR}\n{name}=com.example.Own")
     assert caught.value.name == name
 

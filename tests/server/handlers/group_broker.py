@@ -8,7 +8,7 @@ from typing import Any, cast
 
 from klamm.coordinators.groups.group_coordinator import GroupCoordinator
 from klamm.coordinators.groups.group_settings import GroupSettings
-from klamm.coordinators.transactions.transaction_coordinator import CoordinatorPorts, TransactionCoordinator
+from klamm.coordinators.transactions.transaction_coordinator import CoordinatorDependencies, TransactionCoordinator
 from klamm.coordinators.transactions.transaction_settings import TransactionSettings
 from klamm.kproto import apis
 from klamm.kproto import metadata_records as m
@@ -21,7 +21,7 @@ from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
-from klamm.runtime.steps import Steps, Work
+from klamm.runtime.steps import Scheduler, Work
 from klamm.server.broker import Broker
 from klamm.server.network.routes import find_route
 from tests.clock import FakeClock
@@ -128,7 +128,7 @@ class GroupBroker:
         self.node_id, self.is_lenient = 1, True
         self.replicas = _Replicas()
         self.groups = GroupCoordinator(SETTINGS, Runtime(self.clock), SeededEntropy(1), lambda: PARTITIONS)
-        ports = CoordinatorPorts(lambda: PARTITIONS, lambda: self.metadata.image, lambda: 1, _no_channel)
+        ports = CoordinatorDependencies(lambda: PARTITIONS, lambda: self.metadata.image, lambda: 1, _no_channel)
         self.transactions = TransactionCoordinator(TransactionSettings(), Runtime(self.clock), ports)
         self.partitions = [FakePartition() for _ in range(PARTITIONS)]
         for index, partition in enumerate(self.partitions):
@@ -144,7 +144,7 @@ class GroupBroker:
         try:
             answer = route.handle(cast(Broker, self), context, decoded)
             if isinstance(answer, Generator):
-                answer = Steps(self.clock).begin(answer)
+                answer = Scheduler(self.clock).begin(answer)
             return answer.future() if isinstance(answer, Reply) else answer
         except KafkaError as error:
             return route.response(error_code=error.code)  # as dispatch does

@@ -12,7 +12,7 @@ from compat.harness.waiting import eventually
 from klamm.kproto import apis
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Steps
+from klamm.runtime.steps import Scheduler
 from klamm.server.fetching import fetch_sessions, large_fetch
 from klamm.server.handlers import fetch
 from tests.server.replication.replication_lab import TOPIC_ID, Lab, batch
@@ -42,7 +42,7 @@ async def ask(lab: Lab, **more: Any) -> FetchResponse:
     request = FetchRequest(**{"max_wait_ms": 0, "min_bytes": 1, **more})
     answer: Any = fetch.handle(lab[1].broker, lab[1].context(apis.FETCH, 18), request)
     if not isinstance(answer, FetchResponse | Reply):
-        answer = Steps(lab.clock).begin(answer)
+        answer = Scheduler(lab.clock).begin(answer)
     return await answer.future() if isinstance(answer, Reply) else answer
 
 

@@ -15,7 +15,7 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from klamm.kproto.records import Record, build_batch
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Steps
+from klamm.runtime.steps import Scheduler
 from klamm.server.handlers import fetch, produce, write_txn_markers
 from tests.server.replication.replication_lab import TOPIC, TOPIC_ID, Lab
 
@@ -60,7 +60,7 @@ def end(lab: Lab, *producers: int, broker: int = 1, commit: bool = True, topic: 
     work = write_txn_markers.handle(
         server.broker, server.context(apis.WRITE_TXN_MARKERS, 2), WriteTxnMarkersRequest(markers=markers)
     )
-    reply: Any = Steps(lab.clock).begin(work)
+    reply: Any = Scheduler(lab.clock).begin(work)
 
     def codes(response: WriteTxnMarkersResponse) -> list[int]:
         return [marker.topics[0].partitions[0].error_code for marker in response.markers]

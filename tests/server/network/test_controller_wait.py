@@ -20,7 +20,7 @@ from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
 from klamm.metadata.image.image import EMPTY, MetadataDelta
 from klamm.runtime.reply import Reply
-from klamm.runtime.steps import Steps
+from klamm.runtime.steps import Scheduler
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.handlers import find_coordinator, init_producer_id, metadata
 from klamm.server.network.controller_wait import WAIT_MS
@@ -80,7 +80,7 @@ class Lab:
         context = RequestContext(request.__schema__.key, version, "me", "", "PLAINTEXT", 1)
         response, came = handler.handle(self.broker, context, request), []
         if isinstance(response, Generator):
-            response = Steps(self.clock).begin(response)
+            response = Scheduler(self.clock).begin(response)
         response.then(came.append) if isinstance(response, Reply) else came.append(response)
         return came
 

@@ -12,7 +12,7 @@ import pytest
 
 from klamm.client import topics
 from klamm.client.operation import Send
-from klamm.control.inside import Inside
+from klamm.control.node_context import NodeContext
 from klamm.http.message import Request
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
@@ -57,7 +57,7 @@ def http_user(broker):
 
 
 def control(broker):
-    return Inside(broker, {})
+    return NodeContext(broker, {})
 
 
 def to_broker(broker, request):

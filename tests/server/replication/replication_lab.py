@@ -42,7 +42,7 @@ from klamm.server.network.dispatch import Dispatcher
 from klamm.server.network.listener import Limits, Listener
 from klamm.server.network.memory import RequestMemory
 from klamm.server.replication.replicas import Replicas
-from klamm.server.replication.replication_context import ReplicationPorts
+from klamm.server.replication.replication_context import ReplicationDependencies
 from klamm.server.replication.transaction_partitions import TransactionPartitions
 from klamm.server.replication.transaction_verification import Retries, TransactionVerification
 
@@ -87,7 +87,7 @@ class LabBroker:
             self.log_dirs.format("cluster", self.node_id)
         self.log_dirs.load(assigned_directory=self._belongs)
         settings = Settings(self.config, self.node_id)
-        ports = ReplicationPorts(Channels(TcpNetwork(), clock), lab, lambda: self.epoch)
+        ports = ReplicationDependencies(Channels(TcpNetwork(), clock), lab, lambda: self.epoch)
         self.replicas = Replicas(self.node_id, self.log_dirs, settings, ports)
         self.replicas.report_directory = self._assign
         broker = self.broker = Broker()

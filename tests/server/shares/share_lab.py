@@ -12,7 +12,7 @@ from klamm.kproto.messages.share_fetch import ShareFetchRequest
 from klamm.runtime.reply import Reply
 from klamm.server.shares.delivery import ACCEPT, Acknowledgement
 from klamm.server.shares.share_group_settings import ShareGroupSettings
-from klamm.server.shares.share_partition import SharePartition, SharePorts
+from klamm.server.shares.share_partition import ShareDependencies, SharePartition
 from klamm.server.shares.share_sessions import ConnectionKey, Member, ShareSession
 from klamm.server.shares.waiting_share_fetch import WaitingShareFetch
 from tests.log.conftest import Lab
@@ -98,7 +98,7 @@ class ShareLab:
             partition.close(Exception())  # type: ignore[arg-type]
         dead_letters: Any = SimpleNamespace(are_written=lambda settings: False)
         self.partitions = [
-            SharePartition("g", leader, SharePorts(self.clock, leader, dead_letters), lambda: self.settings)  # type: ignore[arg-type]
+            SharePartition("g", leader, ShareDependencies(self.clock, leader, dead_letters), lambda: self.settings)  # type: ignore[arg-type]
             for leader in self.leaders
         ]
 

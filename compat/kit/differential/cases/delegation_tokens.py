@@ -15,7 +15,7 @@ from klamm.kproto.messages.create_delegation_token import CreateDelegationTokenR
 from klamm.kproto.messages.describe_delegation_token import DescribeDelegationTokenRequest
 from klamm.kproto.messages.expire_delegation_token import ExpireDelegationTokenRequest
 from klamm.kproto.messages.renew_delegation_token import RenewDelegationTokenRequest
-from klamm.proxy.normal import Json
+from klamm.proxy.normalize import Json
 
 OWNER, RENEWER, STRANGER = "nobody", "topic-read", "topic-write"
 """Users of `compat.kit.users`."""

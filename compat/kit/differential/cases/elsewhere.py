@@ -32,7 +32,7 @@ from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.offset_for_leader_epoch import OffsetForLeaderEpochRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.messages.unregister_broker import UnregisterBrokerRequest
-from klamm.proxy.normal import normal_form
+from klamm.proxy.normalize import normal_form
 
 PREFERRED, UNCLEAN = 0, 1
 _FAR = 1 << 40

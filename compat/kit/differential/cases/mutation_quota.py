@@ -10,7 +10,7 @@ from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest
 from klamm.kproto.messages.create_partitions import CreatePartitionsRequest
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.delete_topics import DeleteTopicsRequest
-from klamm.proxy.normal import Json
+from klamm.proxy.normalize import Json
 
 
 def _codes(response: Any) -> Json:

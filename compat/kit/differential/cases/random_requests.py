@@ -15,7 +15,7 @@ from compat.kit.differential.drawing import NAMES, Draws, Pools, is_ambiguous, l
 from compat.kit.differential.run import Run, fit
 from klamm.kproto.catalog import message_class
 from klamm.kproto.schema import Message
-from klamm.proxy.normal import normal_form
+from klamm.proxy.normalize import normal_form
 
 REQUESTS_A_VERSION = 40
 IN_SHORT = 5

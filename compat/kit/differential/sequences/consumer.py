@@ -7,7 +7,7 @@ from typing import Any
 from compat.kit.differential.sequences.classic import ClassicMember, WithClassicMembers
 from compat.kit.differential.sequences.epoch_member import EpochMember
 from compat.kit.differential.sequences.sides import LASTING, LONG_MS
-from klamm.proxy.normal import Json
+from klamm.proxy.normalize import Json
 
 
 class Consumer(EpochMember):

@@ -8,7 +8,7 @@ from typing import Any
 
 from compat.kit.differential.sequences.sequence import Sequence
 from klamm.kproto import errors
-from klamm.proxy.normal import Json
+from klamm.proxy.normalize import Json
 
 _MUST_JOIN = (
     errors.UNKNOWN_MEMBER_ID,

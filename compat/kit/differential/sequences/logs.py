@@ -10,7 +10,7 @@ from compat.harness.waiting import wait_until
 from compat.kit.differential.sequences.sequence import Sequence, Then
 from compat.kit.differential.sequences.sides import LONG_MS, Side
 from klamm.kproto.records import Record, batches, build_batch, iter_records
-from klamm.proxy.normal import Json
+from klamm.proxy.normalize import Json
 
 _SEGMENT_MS: Final = 3_600_000
 _SETTINGS: Final = {

@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, NamedTuple, TypeVar
 
 from compat.kit.differential.sequences.sides import LONG_MS, Side
-from klamm.proxy.comparing import short, walk
-from klamm.proxy.normal import Json
+from klamm.proxy.comparison import short, walk
+from klamm.proxy.normalize import Json
 
 T = TypeVar("T")
 Move = Callable[[], object]

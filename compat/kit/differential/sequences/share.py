@@ -14,7 +14,7 @@ from compat.kit.differential.sequences.sequence import Move, Undecided
 from compat.kit.differential.sequences.sides import LASTING, Side
 from compat.kit.differential.sequences.transactions import Producer, states
 from klamm.kproto import errors
-from klamm.proxy.normal import Json
+from klamm.proxy.normalize import Json
 
 _GAP, _ACCEPT, _RELEASE, _REJECT, _RENEW = range(5)
 _ALL: Final = {"max_records": 5000, "batch_size": 5000}

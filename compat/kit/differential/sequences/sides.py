@@ -19,7 +19,7 @@ from klamm.client.wire_client import WireClient
 from klamm.coordinators.groups.assignors.java_order import topic_order
 from klamm.kproto.catalog import message_class
 from klamm.kproto.schema import Struct
-from klamm.proxy.normal import Json
+from klamm.proxy.normalize import Json
 
 LONG_MS: Final = 600_000
 """A timeout that no sequence reaches."""

@@ -7,7 +7,7 @@ from typing import Any, Final
 from compat.kit.differential.sequences.epoch_member import EpochMember
 from compat.kit.differential.sequences.groups import GroupSequence
 from compat.kit.differential.sequences.sides import LONG_MS
-from klamm.proxy.normal import Json
+from klamm.proxy.normalize import Json
 
 _ROLES: Final = ("active_tasks", "standby_tasks", "warmup_tasks")
 _NO_TASKS: Final[dict[str, Json]] = {role: [] for role in _ROLES}

@@ -12,7 +12,7 @@ from compat.kit.differential.sequences.logs import LogSequence
 from compat.kit.differential.sequences.sequence import Move
 from compat.kit.differential.sequences.sides import LONG_MS, Side
 from klamm.kproto import errors
-from klamm.proxy.normal import Json
+from klamm.proxy.normalize import Json
 
 _VERIFYING: Final = Lock()
 """Kafka verifies the writes of all sequences together, and gives all the error codes for the version of the first."""

@@ -28,7 +28,7 @@ from klamm.kproto import errors
 from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from klamm.kproto.request import RequestContext
 from klamm.kproto.uuids import uuid_hex
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.runtime.entropy import Entropy
 from klamm.runtime.reply import Reply
 

@@ -25,7 +25,7 @@ from klamm.coordinators.groups.group_settings import GroupSettings
 from klamm.coordinators.runtime.changes import Changes
 from klamm.kproto import errors
 from klamm.kproto.messages.join_group import JoinGroupResponse
-from klamm.log.machine import Decision, KeyedCommand
+from klamm.log.state_machine import Decision, KeyedCommand
 from klamm.runtime.clock import Clock
 
 log = logging.getLogger(__name__)

@@ -25,7 +25,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from klamm.kproto.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse
 from klamm.kproto.messages.sync_group import SyncGroupRequest, SyncGroupResponse
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.runtime.reply import Reply
 
 SyncDecision = Decision[SyncGroupResponse, Entry]

@@ -28,7 +28,7 @@ from klamm.kproto.messages.leave_group import LeaveGroupRequest, LeaveGroupRespo
 from klamm.kproto.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 from klamm.kproto.request import RequestContext
 from klamm.kproto.uuids import uuid_text
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 
 _MEMBER_ID_REQUIRED_SINCE = 4  # JoinGroup (KIP-394)
 

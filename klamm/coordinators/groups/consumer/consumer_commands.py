@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from klamm.coordinators.runtime.changes import Changes
     from klamm.coordinators.runtime.coordinator_record import Entry
     from klamm.kproto.schema import Message
-    from klamm.log.machine import Decision
+    from klamm.log.state_machine import Decision
 
 
 class ConsumerCommands:

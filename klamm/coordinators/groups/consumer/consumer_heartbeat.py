@@ -39,7 +39,7 @@ from klamm.kproto.messages.consumer_group_heartbeat import (
 )
 from klamm.kproto.request import RequestContext
 from klamm.kproto.uuids import uuid_text
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.runtime.clock import Clock
 from klamm.runtime.entropy import Entropy
 from klamm.tuples import NamedTuple

@@ -19,7 +19,7 @@ from klamm.coordinators.groups.group_settings import GroupSettings
 from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.runtime.changes import Changes
 from klamm.coordinators.runtime.coordinator_record import Entry
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.runtime.clock import Clock
 
 log = logging.getLogger(__name__)

@@ -22,7 +22,7 @@ from klamm.coordinators.runtime.coordinator_record import Entry
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import RequestContext
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.runtime.clock import Clock
 from klamm.runtime.runtime import Runtime
 from klamm.runtime.steps import MS_PER_TURN, Work

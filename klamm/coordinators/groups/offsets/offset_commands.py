@@ -20,7 +20,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from klamm.kproto.messages.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.runtime.runtime import KafkaClock
 
 CommitDecision = Decision[OffsetCommitResponse, Entry]

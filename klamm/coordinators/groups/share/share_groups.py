@@ -29,7 +29,7 @@ from klamm.kproto.messages.delete_share_group_state import DeleteShareGroupState
 from klamm.kproto.messages.initialize_share_group_state import InitializeShareGroupStateRequest
 from klamm.kproto.messages.share_group_heartbeat import ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse
 from klamm.kproto.request import RequestContext
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Work, waited
 

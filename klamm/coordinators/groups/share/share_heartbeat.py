@@ -32,7 +32,7 @@ from klamm.kproto.messages.share_group_heartbeat import (
     TopicPartitions,
 )
 from klamm.kproto.request import RequestContext
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.runtime.clock import Clock
 from klamm.tuples import NamedTuple
 

@@ -25,7 +25,7 @@ from klamm.kproto.messages.delete_share_group_offsets import (
     DeleteShareGroupOffsetsResponse,
 )
 from klamm.kproto.schema import ZERO_UUID
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.metadata.image.topics import TopicImage, TopicsImage
 from klamm.tuples import NamedTuple
 

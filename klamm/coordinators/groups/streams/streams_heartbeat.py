@@ -46,7 +46,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
 from klamm.kproto.request import RequestContext
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.runtime.clock import Clock
 from klamm.tuples import NamedTuple
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.metadata.scram_keys import ITERATIONS_MIN, MECHANISMS
 from klamm.server.config.listener_settings import JAAS_CONFIG, OAUTHBEARER, SERVER_HANDLER
-from klamm.server.config.unserved import SIGNED_TOKENS
+from klamm.server.config.unsupported import SIGNED_TOKENS
 from klamm.server.config.values import ConfigError
 from klamm.server.security.sasl import jaas
 from klamm.server.security.sasl.exchange import Identity

@@ -1,6 +1,7 @@
-"""A whole cluster in one child process, if it cannot share the test's: `Host` in the parent, and `main` in the child.
+"""A whole cluster in one child process, if it cannot share the test's: `ClusterProcess` in the parent, and `main` in
+the child.
 
-The child has the `Background`, with its ports, its temporary directories and its data in memory. The parent needs no
+The child has the `ClusterThread`, with its ports, its temporary directories and its data in memory. The parent needs no
 thread and no event loop, which gevent does not leave it. Each line on the pipes is a numbered call or its result. The
 child also stops when its input closes, so it ends with its parent. It logs to the parent's standard error.
 """
@@ -20,7 +21,7 @@ from klamm.control.errors import ClusterError
 from klamm.launch.spec import ClusterSpec
 from klamm.system import processes
 from klamm.system.calls import SYSTEM
-from klamm.testing.background import TIMEOUT_S, Background, NodeStatus
+from klamm.testing.cluster_thread import TIMEOUT_S, ClusterThread, NodeStatus
 from klamm.testing.threads import Cancellation, on_cancel
 
 if TYPE_CHECKING:
@@ -29,15 +30,15 @@ if TYPE_CHECKING:
     from klamm.engine.choice import KafkaChoice
     from klamm.presets.preset import Preset
 
-_ARGUMENTS: Final = ("-P", "-m", "klamm.testing.host")
+_ARGUMENTS: Final = ("-P", "-m", "klamm.testing.cluster_process")
 """-P: a module in the user's folder must not replace one of Python's."""
 _MARK: Final = b"klamm "
 """Lines without it were printed while Python started, such as by a sitecustomize.py."""
 _POLL_S: Final = 0.005
 
 
-class Host:
-    """The methods of `Background`, for one in a child process. Several threads can call them."""
+class ClusterProcess:
+    """The methods of `ClusterThread`, for one in a child process. Several threads can call them."""
 
     def __init__(self, spec: ClusterSpec, *, as_processes: bool, kafka: KafkaChoice | None = None) -> None:
         """Return when all nodes serve. Raises ClusterError."""
@@ -156,17 +157,17 @@ def _read(pipe: IO[bytes]) -> Any:
     return None
 
 
-def _start(spec: tuple[Any, ...], as_processes: bool, kafka: Any, *, on_begin: Callable[[Background], None]) -> None:
+def _start(spec: tuple[Any, ...], as_processes: bool, kafka: Any, *, on_begin: Callable[[ClusterThread], None]) -> None:
     if kafka is not None:
         from klamm.engine.choice import KafkaChoice
 
         kafka = KafkaChoice(*kafka)
-    Background(ClusterSpec(*spec), as_processes=as_processes, kafka=kafka, on_begin=on_begin)
+    ClusterThread(ClusterSpec(*spec), as_processes=as_processes, kafka=kafka, on_begin=on_begin)
 
 
 def main() -> None:
     """The child."""
-    writing, started = threading.Lock(), list[Background]()
+    writing, started = threading.Lock(), list[ClusterThread]()
     running: dict[int, Cancellation] = {}
 
     def execute(number: int, method: str, arguments: tuple[Any, ...]) -> None:

@@ -8,7 +8,7 @@ from klamm.kproto import apis
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control.inside import Inside
+    from klamm.control.node_context import NodeContext
     from klamm.kproto.request import RequestContext
     from klamm.kproto.schema import Message
     from klamm.runtime.steps import Work
@@ -43,7 +43,7 @@ class _Heard(NamedTuple):
     client_id: str | None
 
 
-class Presence:
+class MemberTracker:
     """An `Observer` of the requests of members."""
 
     def __init__(self, broker: Broker) -> None:
@@ -184,6 +184,6 @@ def _is_open(connection: Connection) -> bool:
     return connection.is_open and not connection.has_eof
 
 
-def watch_members(inside: Inside) -> Work[None]:
-    inside.broker.observe(inside.kept(Presence), True)
+def watch_members(inside: NodeContext) -> Work[None]:
+    inside.broker.observe(inside.singleton(MemberTracker), True)
     yield

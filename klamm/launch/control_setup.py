@@ -8,8 +8,8 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from klamm.control.call import ControlledCluster, admit_clients
 from klamm.control.errors import ControlError
-from klamm.control.order import Controlled, admit_clients
 from klamm.launch.spec import SHARED
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.entropy import SystemEntropy
@@ -24,15 +24,15 @@ if TYPE_CHECKING:
     from klamm.launch.plan import ClusterPlan
     from klamm.launch.runner import NodeRunner
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("klamm.launch.controlling")  # a released name, which users configure
 
 _SEEDING_S: Final = 120.0
 """Other brokers may have to start first."""
 
 
-async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_controls: bool) -> Controlled:
+async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_controls: bool) -> ControlledCluster:
     """Without `has_controls`, nothing watches the nodes. Raises ValueError, KafkaError."""
-    cluster = Controlled(nodes, SystemClock(asyncio.get_running_loop()))
+    cluster = ControlledCluster(nodes, SystemClock(asyncio.get_running_loop()))
     cluster.on_rules = partial(_await_rules, nodes)
     if has_controls:
         await cluster.begin()
@@ -54,7 +54,7 @@ def _await_rules(nodes: Sequence[NodeRunner]) -> None:
         node.plan = node.plan._replace(faults=(), awaits_rules="broker" in node.serving.roles)
 
 
-async def _plant(cluster: Controlled, seed: Seed) -> None:
+async def _plant(cluster: ControlledCluster, seed: Seed) -> None:
     from klamm.control.seeding import plant
 
     cluster.seed, order = seed, cluster.order(_SEEDING_S)
@@ -63,7 +63,7 @@ async def _plant(cluster: Controlled, seed: Seed) -> None:
         return
     try:
         await plant(seed, order)
-        await order.on_brokers(admit_clients)
+        await order.run_on_brokers(admit_clients)
     except ControlError as error:
         raise ValueError(error.message) from None
     except TimeoutError:
@@ -73,13 +73,13 @@ async def _plant(cluster: Controlled, seed: Seed) -> None:
 async def open_port(
     plan: ClusterPlan,
     nodes: Sequence[NodeRunner],
-    cluster: Controlled,
+    cluster: ControlledCluster,
     resources: AsyncExitStack,
     *,
     is_private: bool = False,
 ) -> str:
     """Returns its URL. Raises ValueError, OSError."""
-    from klamm.control.port import ControlPort
+    from klamm.control.http_api import ControlPort
     from klamm.server.security.node_secret import new_secret
 
     address = Address(DEFAULT_HOST, 0) if is_private else plan.spec.control_address

@@ -19,7 +19,7 @@ from klamm.runtime.reply import Reply
 from klamm.runtime.timers import Timers
 from klamm.tuples import NamedTuple
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("klamm.log.machine")  # a released name, which users configure
 
 R = TypeVar("R")
 R2 = TypeVar("R2")
@@ -97,7 +97,7 @@ class Decision(Generic[R, Rec]):
         return Decision(response, self.records, self.timers, self.settled, self.is_atomic, self.lasting_timers)
 
 
-class Machine(Protocol[RecIn]):
+class StateMachine(Protocol[RecIn]):
     """State that is rebuilt by applying the records of a log in order."""
 
     def apply(self, record: RecIn) -> None:
@@ -141,7 +141,7 @@ class Driver(Generic[Rec]):
 
     def __init__(
         self,
-        machine: Machine[Rec],
+        machine: StateMachine[Rec],
         log: RecordLog[Rec],
         clock: Clock,
         end_offset: int | None = None,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from klamm.http.cors import Sites
 from klamm.http.message import Request, Response
-from klamm.http.other_sites import Sites
 
 BROWSER = {"user-agent": "Mozilla/5.0"}
 

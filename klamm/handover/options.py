@@ -15,7 +15,7 @@ KLAMM: Final = "klamm"
 
 
 @dataclass(frozen=True)
-class Wishes:
+class HandOverOptions:
     engine: str
     directory: Path
     """Absolute."""
@@ -62,7 +62,7 @@ class NewNode:
 
 
 @dataclass
-class Design:
+class TargetCluster:
     cluster_id: str
     nodes: list[NewNode] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)

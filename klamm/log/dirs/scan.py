@@ -1,4 +1,4 @@
-"""What a start finds in the log directories. `Survey` only reads, so that the start can still be refused."""
+"""What a start finds in the log directories. `DirectoryScan` only reads, so that the start can still be refused."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition
     from klamm.log.disk.disk import Disk
 
-_logger = logging.getLogger(__name__)
+_logger = logging.getLogger("klamm.log.dirs.survey")  # a released name, which users configure
 
 _NOT_OURS: Final = (f"{METADATA_TOPIC}-0", "remote-log-index-cache")
 """Other directories that Kafka has in a log directory."""
@@ -72,7 +72,7 @@ class _Found(NamedTuple):
         return f"{self.plan.directory.path}/{self.name}"
 
 
-class Survey:
+class DirectoryScan:
     """The partition directories and checkpoints of a node. `prepare` then renames directories for the loading."""
 
     def __init__(

@@ -16,7 +16,7 @@ from klamm.kproto.messages.metadata import MetadataResponse
 from klamm.kproto.schema import Message
 from klamm.proxy.exchange import Exchange, read_exchange
 from klamm.proxy.playback import RecordedLink
-from klamm.proxy.show import Printer
+from klamm.proxy.printer import Printer
 from tests.clock import FakeClock
 from tests.proxy.test_addresses import full
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from klamm.proxy.normal import Json, identity
+from klamm.proxy.normalize import Json, identity
 
 ABSENT = "<absent>"
 

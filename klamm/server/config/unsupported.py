@@ -39,7 +39,7 @@ _POLICIES: Final[Mapping[str, str]] = {
 _NO_CLASSES: Final = "Java classes are not available, and"
 
 
-class UnservedError(ConfigError):
+class UnsupportedSettingError(ConfigError):
     """A setting that requires a feature which is not available."""
 
     def __init__(self, name: str, value: str, reason: str, origin: str = "") -> None:
@@ -58,7 +58,7 @@ def refuse_unserved(settings: Mapping[str, Setting]) -> None:
     """Raise UnservedError for the first setting that requires protection which is not available."""
     texts = {name: setting.text for name, setting in settings.items()}
     for name, value, reason in refusals(texts):
-        raise UnservedError(name, value, reason, settings[name].origin.place)
+        raise UnsupportedSettingError(name, value, reason, settings[name].origin.place)
 
 
 def refusals(texts: Mapping[str, str]) -> Iterator[Refusal]:

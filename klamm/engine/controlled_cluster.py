@@ -8,15 +8,15 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client import quotas
+from klamm.control.call import ControlCall, ControlledCluster
 from klamm.control.consumers import watch_consumers
 from klamm.control.errors import NOT_OFFERED, ControlError, NotYet
-from klamm.control.order import Controlled, Order
 from klamm.control.report import begin_report
 from klamm.engine.choice import NO_FAULTS_IN_TLS
 from klamm.engine.reset import remember, reset
 
 if TYPE_CHECKING:
-    from klamm.control.inside import Inside
+    from klamm.control.node_context import NodeContext
     from klamm.engine.node import KafkaNode
     from klamm.runtime.clock import Clock
     from klamm.runtime.steps import Work
@@ -35,7 +35,7 @@ _MARK: Final = {quotas.CLIENT_ID: "klamm-node-settle"}
 _RATE: Final = "producer_byte_rate"
 
 
-class KafkaControlled(Controlled):
+class ControlledKafka(ControlledCluster):
     """`is_encrypted`: the proxies cannot read. `began_ms`: the report has nothing from before."""
 
     may_have_children = False
@@ -57,7 +57,7 @@ class KafkaControlled(Controlled):
             raise ControlError(NOT_OFFERED, NO_FAULTS_IN_TLS)
         return reset if name == "reset" else function
 
-    def order(self, timeout_s: float) -> Order:
+    def order(self, timeout_s: float) -> ControlCall:
         return _KafkaOrder(self, timeout_s)
 
     async def begin(self) -> None:
@@ -68,10 +68,10 @@ class KafkaControlled(Controlled):
         self.began_ms = self.clock.time_ms()
 
 
-class _KafkaOrder(Order):
-    cluster: KafkaControlled
+class _KafkaOrder(ControlCall):
+    cluster: ControlledKafka
 
-    async def settle(self) -> None:
+    async def wait_for_metadata(self) -> None:
         """Kafka does not show how far a broker has applied the metadata, so a quota is set and removed as a mark.
 
         A broker that shows the second change has done all that the first one and those before it demand.
@@ -79,18 +79,18 @@ class _KafkaOrder(Order):
         async with self.cluster.settling:
             for rate in (float(self.cluster.clock.time_ms()), None):
                 self.waits_for("the cluster has no active controller: most of the controllers must be running")
-                await self.until(partial(self.on_any, _mark, rate))
-                await self.until(partial(self.on_brokers, _check_mark, rate))
+                await self.retry(partial(self.run_on_any_broker, _mark, rate))
+                await self.retry(partial(self.run_on_brokers, _check_mark, rate))
 
     async def require_all_brokers(self, *, includes_stopped: bool = False) -> None:
         """No other broker knows the secret of the nodes."""
 
 
-def _mark(inside: Inside, rate: float | None) -> Work[None]:
+def _mark(inside: NodeContext, rate: float | None) -> Work[None]:
     return inside.run(quotas.alter_quotas(_MARK, {_RATE: rate}))
 
 
-def _check_mark(inside: Inside, rate: float | None) -> Work[None]:
+def _check_mark(inside: NodeContext, rate: float | None) -> Work[None]:
     found = yield from inside.run(quotas.list_quotas(_MARK))
     if next((values.get(_RATE) for _, values in found), None) != rate:
         raise NotYet("a broker lacks the latest metadata")

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
-    from klamm.runtime.steps import Steps
+    from klamm.runtime.steps import Scheduler
 
 
-class GroupNews:
+class HeartbeatWaiters:
     """That of one shard. Heartbeats are woken in steps of their own, after the command that has changed the group."""
 
-    def __init__(self, steps: Steps) -> None:
+    def __init__(self, steps: Scheduler) -> None:
         self._steps = steps
         self._waiting: dict[str, dict[Reply[None], None]] = {}
         self.version = 0

@@ -10,15 +10,15 @@ from klamm.client.cluster import BROKER
 from klamm.handover import cordons, members, new_nodes
 from klamm.handover.members import ENGINE_NAMES, counted, nodes_text
 from klamm.handover.node_settings import INTERNAL_TOPICS
+from klamm.handover.options import KAFKA, KLAMM, HandOverOptions
 from klamm.handover.plan import Plan, bytes_to_copy
-from klamm.handover.wishes import KAFKA, KLAMM, Wishes
 from klamm.metadata import features
-from klamm.system.amounts import duration_text, size_text
+from klamm.system.humanize import duration_text, size_text
 
 _SCHEMAS: Final = "_schemas"
 
 
-def overview(plan: Plan, wishes: Wishes, rate: int) -> Iterator[str]:
+def overview(plan: Plan, wishes: HandOverOptions, rate: int) -> Iterator[str]:
     level, engine = plan.levels.get(features.METADATA_VERSION, 0), ENGINE_NAMES[wishes.engine]
     yield f"Cluster {plan.state.cluster_id} goes to {engine}{f' {wishes.release}' if wishes.release else ''}."
     if not plan.staying:
@@ -50,7 +50,7 @@ def overview(plan: Plan, wishes: Wishes, rate: int) -> Iterator[str]:
     yield f"  4. leave         {'klamm ends by itself' if wishes.engine == KAFKA else 'you stop the old nodes'}"
 
 
-def starting(plan: Plan, wishes: Wishes) -> list[str]:
+def starting(plan: Plan, wishes: HandOverOptions) -> list[str]:
     """How the nodes that are not in the cluster yet get started."""
     present = {node.node_id for node in plan.state.nodes if not node.is_fenced and not node.is_silent}
     lines = []
@@ -65,7 +65,7 @@ def starting(plan: Plan, wishes: Wishes) -> list[str]:
     return lines
 
 
-def after_joining(plan: Plan, wishes: Wishes, servers: str) -> list[str]:
+def after_joining(plan: Plan, wishes: HandOverOptions, servers: str) -> list[str]:
     """Return the lines that end the step `join`: the new addresses, and how to give up."""
     lines = [f"  give clients bootstrap.servers={servers}; it works from now on"]
     if not features.leaving_ids(plan.defaults):
@@ -81,7 +81,7 @@ def addresses(plan: Plan) -> str:
     return ",".join(node.address for node in plan.state.nodes if BROKER in node.roles)
 
 
-def ending(plan: Plan, wishes: Wishes, servers: str) -> list[str]:
+def ending(plan: Plan, wishes: HandOverOptions, servers: str) -> list[str]:
     """`servers`: the addresses of the new brokers."""
     engine = ENGINE_NAMES[wishes.engine]
     lines = [f"{engine} has the whole cluster. Clients need bootstrap.servers={servers}"]
@@ -97,7 +97,7 @@ def ending(plan: Plan, wishes: Wishes, servers: str) -> list[str]:
     return lines
 
 
-def _registry(wishes: Wishes, servers: str) -> str:
+def _registry(wishes: HandOverOptions, servers: str) -> str:
     if wishes.engine != KAFKA:
         return f"The topic {_SCHEMAS} is served by klamm's Schema Registry (--registry) or by another, never by both."
     return (

@@ -16,16 +16,16 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control import sessions
 from klamm.control.arguments import Milliseconds
+from klamm.control.call import ControlCall
 from klamm.control.errors import NotYet
-from klamm.control.inside import Inside, check_loaded, coordinators
-from klamm.control.order import Order
-from klamm.control.presence import MemberKey
+from klamm.control.member_tracker import MemberKey
+from klamm.control.node_context import NodeContext, check_loaded, coordinators
 from klamm.control.replicas import PartitionKey, Position, await_followers, positions
 from klamm.log.cleaner.log_cleaner import LogCleaner
 from klamm.log.cleaner.plan import lag_delays_ms
 from klamm.log.disk.log_ages import LogAges, Mark
 from klamm.log.log_config import INT64_MAX
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.runtime.steps import Pace, Work, waited
 from klamm.server.periodic_work import expire_producers
 from klamm.server.topic_listing import INTERNAL_TOPICS
@@ -47,19 +47,19 @@ class Aged:
     ages = LogAges()
 
 
-async def advance(order: Order, *, by: Milliseconds) -> dict[str, Any]:
+async def advance(order: ControlCall, *, by: Milliseconds) -> dict[str, Any]:
     await order.require_all_brokers(includes_stopped=True)
-    await order.until(partial(_check_leaders, order))
+    await order.retry(partial(_check_leaders, order))
     await _next_millisecond(order)  # brokers notice the connections that clients have just closed
-    await order.until(lambda: order.on_brokers(sessions.check_known, by))
+    await order.retry(lambda: order.run_on_brokers(sessions.check_known, by))
     begun_ms, members, logs = order.cluster.clock.time_ms(), await _members(order), await positions(order)
     aborted: set[_Transaction] = set()
     added_ms = 0
     try:
         await _add(order, 0, aborted)  # a pass of the cleaner that is due now starts the retention of tombstones
-        await order.on_brokers(_age_locks, by)
+        await order.run_on_brokers(_age_locks, by)
         while added_ms < by:
-            next_ms = min(await order.until(lambda: order.on_brokers(_next_deadline_ms, begun_ms)))
+            next_ms = min(await order.retry(lambda: order.run_on_brokers(_next_deadline_ms, begun_ms)))
             step_ms = math.ceil(min(by - added_ms, max(next_ms + 1, _STEP_MIN_MS, added_ms * _STEP_MIN_SHARE)))
             added_ms += step_ms
             await _add(order, step_ms, aborted)
@@ -80,15 +80,15 @@ async def advance(order: Order, *, by: Milliseconds) -> dict[str, Any]:
     }
 
 
-async def _forget_ages(order: Order) -> None:
+async def _forget_ages(order: ControlCall) -> None:
     remember_ages(order, LogAges())
-    await order.until(lambda: order.on_brokers(_age, LogAges(), 0))
+    await order.retry(lambda: order.run_on_brokers(_age, LogAges(), 0))
 
 
-def remember_ages(order: Order, ages: LogAges) -> None:
+def remember_ages(order: ControlCall, ages: LogAges) -> None:
     """Brokers that start from now on get these."""
     cluster = order.cluster
-    cluster.kept(Aged).ages = ages
+    cluster.singleton(Aged).ages = ages
     if ages.advances.times_ms:
         cluster.repeated["ages"], cluster.on_reset["ages"] = (_resume, (ages,)), _forget_ages
     else:
@@ -96,16 +96,16 @@ def remember_ages(order: Order, ages: LogAges) -> None:
         cluster.on_reset.pop("ages", None)
 
 
-async def _check_leaders(order: Order) -> None:
+async def _check_leaders(order: ControlCall) -> None:
     """The successors of a broker that has just been killed take over within moments, and get its state's age."""
-    await order.settle()
+    await order.wait_for_metadata()
     voters = [node for node in order.cluster.nodes.values() if "controller" in node.serving.roles]
     has_quorum = 2 * sum(node.is_ready for node in voters) > len(voters)
     down = [node_id for node_id, node in order.cluster.nodes.items() if has_quorum and not node.is_ready]
-    await order.on_brokers(_check_taken_over, down)
+    await order.run_on_brokers(_check_taken_over, down)
 
 
-async def _next_millisecond(order: Order) -> int:
+async def _next_millisecond(order: ControlCall) -> int:
     """Returns a wall time that separates all that has happened from all that will."""
     clock = order.cluster.clock
     time_ms = clock.time_ms()
@@ -114,30 +114,30 @@ async def _next_millisecond(order: Order) -> int:
         if clock.time_ms() == time_ms:
             raise NotYet("the clock stands still")
 
-    await order.until(check)
+    await order.retry(check)
     return time_ms
 
 
-async def _members(order: Order) -> dict[MemberKey, bool]:
-    found = await order.until(lambda: order.on_brokers(sessions.members))
+async def _members(order: ControlCall) -> dict[MemberKey, bool]:
+    found = await order.retry(lambda: order.run_on_brokers(sessions.members))
     return {key: is_alive for of_broker in found for key, is_alive in of_broker.items()}
 
 
-async def _add(order: Order, step_ms: int, aborted: set[_Transaction]) -> None:
+async def _add(order: ControlCall, step_ms: int, aborted: set[_Transaction]) -> None:
     """One step, with all its effects. Adds the transactions that have timed out to `aborted`."""
-    ages = order.cluster.kept(Aged).ages
+    ages = order.cluster.singleton(Aged).ages
     if step_ms:
-        await order.until(lambda: order.on_brokers(sessions.check_known, step_ms))  # a coordinator may have moved
-        epochs, leaders = await order.until(lambda: order.on_any(_leader_epochs)), await positions(order)
+        await order.retry(lambda: order.run_on_brokers(sessions.check_known, step_ms))  # a coordinator may have moved
+        epochs, leaders = await order.retry(lambda: order.run_on_any_broker(_leader_epochs)), await positions(order)
         advances = ages.advances.with_another(await _next_millisecond(order), step_ms)
         ages = LogAges(advances, _marks(ages, epochs, leaders, step_ms))
         remember_ages(order, ages)
-    for timed_out in await order.until(lambda: order.on_brokers(_age, ages, step_ms)):
+    for timed_out in await order.retry(lambda: order.run_on_brokers(_age, ages, step_ms)):
         aborted.update(timed_out)
-    await order.until(lambda: order.on_brokers(_expire, {name for name, _ in aborted}))
+    await order.retry(lambda: order.run_on_brokers(_expire, {name for name, _ in aborted}))
     await await_followers(order, await positions(order))  # only records below the high watermark are removed
-    await order.until(lambda: order.on_brokers(_clean_logs))
-    await order.until(lambda: order.on_brokers(_check_compacted))
+    await order.retry(lambda: order.run_on_brokers(_clean_logs))
+    await order.retry(lambda: order.run_on_brokers(_check_compacted))
 
 
 def _marks(
@@ -164,20 +164,20 @@ def cleaner_of(broker: Broker) -> LogCleaner:
     return cleaner
 
 
-def _check_taken_over(inside: Inside, down: Collection[int]) -> Work[None]:
+def _check_taken_over(inside: NodeContext, down: Collection[int]) -> Work[None]:
     for node_id in inside.broker.metadata.image.cluster.unfenced:
         if node_id in down:
             raise NotYet(f"the controller has not noticed that broker {node_id} is down")
     yield from check_loaded(inside)
 
 
-def _leader_epochs(inside: Inside) -> Work[dict[PartitionKey, int]]:
+def _leader_epochs(inside: NodeContext) -> Work[dict[PartitionKey, int]]:
     yield
     topics = inside.broker.metadata.image.topics.by_id.values()
     return {(each.topic_id, index): row.leader_epoch for each in topics for index, row in each.partitions.items()}
 
 
-def _next_deadline_ms(inside: Inside, begun_ms: int) -> Work[float]:
+def _next_deadline_ms(inside: NodeContext, begun_ms: int) -> Work[float]:
     """The time until something happens that starts another deadline. Transactions from after `begun_ms` are ignored."""
     broker = inside.broker
     first_ms = yield from sessions.next_deadline_ms(inside)
@@ -194,14 +194,14 @@ def _next_deadline_ms(inside: Inside, begun_ms: int) -> Work[float]:
     return first_ms
 
 
-def _age_locks(inside: Inside, by_ms: int) -> Work[None]:
+def _age_locks(inside: NodeContext, by_ms: int) -> Work[None]:
     """In one step: a member gets the released records at once, and would lose them with the next."""
     for partition in inside.broker.shares.partitions if inside.broker.has_shares else ():
         partition.age_locks(by_ms)
         yield
 
 
-def _age(inside: Inside, ages: LogAges, step_ms: int) -> Work[list[_Transaction]]:
+def _age(inside: NodeContext, ages: LogAges, step_ms: int) -> Work[list[_Transaction]]:
     """Take over the ages, once. Returns the transactions that have timed out with them."""
     broker = inside.broker
     clock = broker.runtime.kafka_clock
@@ -215,7 +215,7 @@ def _age(inside: Inside, ages: LogAges, step_ms: int) -> Work[list[_Transaction]
     return timed_out
 
 
-def _resume(inside: Inside, ages: LogAges) -> Work[None]:
+def _resume(inside: NodeContext, ages: LogAges) -> Work[None]:
     """In a broker that has started again. Sessions and locks have begun anew, as in Kafka."""
     yield from _age(inside, ages, 0)
     yield from _clean_up(inside.broker)
@@ -229,7 +229,7 @@ def _clean_up(broker: Broker) -> Work[None]:
         yield broker.transactions.check_timeouts_now()
 
 
-def _expire(inside: Inside, aborted: Collection[str]) -> Work[None]:
+def _expire(inside: NodeContext, aborted: Collection[str]) -> Work[None]:
     """Remove the state of coordinators whose time is over. Raises NotYet or KafkaError until that is committed."""
     broker = inside.broker
     sessions.check_fired(inside)
@@ -254,7 +254,7 @@ def _expire(inside: Inside, aborted: Collection[str]) -> Work[None]:
                     raise NotYet(f"the transaction of {name} has timed out, but lacks its markers")
 
 
-def _clean_logs(inside: Inside) -> Work[None]:
+def _clean_logs(inside: NodeContext) -> Work[None]:
     """Apply retention, remove expired producers, and wake the cleaner."""
     broker, log_dirs = inside.broker, inside.broker.log_dirs
     yield log_dirs.rounds_done()  # no round begins while one of its kind is running
@@ -267,7 +267,7 @@ def _clean_logs(inside: Inside) -> Work[None]:
     cleaner_of(broker).wake()
 
 
-def _check_compacted(inside: Inside) -> Work[None]:
+def _check_compacted(inside: NodeContext) -> Work[None]:
     yield
     if not cleaner_of(inside.broker).has_caught_up:
         raise NotYet(f"broker {inside.broker.node_id} is compacting logs")

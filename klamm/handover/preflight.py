@@ -14,8 +14,8 @@ from klamm.handover import local_nodes, members, throttle
 from klamm.handover.cordons import CORDONED
 from klamm.handover.members import counted, nodes_text
 from klamm.handover.node_settings import INTERNAL_TOPICS
+from klamm.handover.options import KLAMM, HandOverOptions
 from klamm.handover.plan import Plan, bytes_to_copy, settings_of
-from klamm.handover.wishes import KLAMM, Wishes
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest
@@ -23,7 +23,7 @@ from klamm.launch.ports import is_free
 from klamm.log.log_config import is_true
 from klamm.metadata import features
 from klamm.server.config.local_cluster import AUTO_JOIN
-from klamm.system.amounts import size_text
+from klamm.system.humanize import size_text
 from klamm.system.trees import disk_space
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ _PREVIEWS: Final = {features.SHARE_VERSION: 1}
 _NAMES_MAX: Final = 3
 
 
-def before_start(client: Client, plan: Plan, wishes: Wishes, *, is_throttled: bool) -> list[str]:
+def before_start(client: Client, plan: Plan, wishes: HandOverOptions, *, is_throttled: bool) -> list[str]:
     """All that shows without the new nodes. Raises KafkaError."""
     if plan.strangers:
         return [
@@ -69,7 +69,7 @@ def before_start(client: Client, plan: Plan, wishes: Wishes, *, is_throttled: bo
     return obstacles
 
 
-def _feature_levels(plan: Plan, wishes: Wishes) -> Iterator[str]:
+def _feature_levels(plan: Plan, wishes: HandOverOptions) -> Iterator[str]:
     level = plan.levels.get(features.METADATA_VERSION, 0)
     if not plan.levels.get(features.KRAFT_VERSION) and not plan.old.isdisjoint(members.voter_ids(plan.state)):
         yield (
@@ -125,7 +125,7 @@ def _hidden_topics(plan: Plan) -> Operation[list[str]]:
     return []
 
 
-def _replicas(plan: Plan, wishes: Wishes, settings: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
+def _replicas(plan: Plan, wishes: HandOverOptions, settings: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
     if not plan.staying:
         return  # the design has named the cause
     if not plan.controllers or not plan.racks:
@@ -147,7 +147,7 @@ def _replicas(plan: Plan, wishes: Wishes, settings: Mapping[str, Mapping[str, st
         yield f"klamm has no tiered storage, and could not read the older records of {_some(tiered)}"
 
 
-def _local_disks(plan: Plan, wishes: Wishes) -> Iterator[str]:
+def _local_disks(plan: Plan, wishes: HandOverOptions) -> Iterator[str]:
     """The old nodes delete a partition only when it has moved, so their space does not count."""
     lacking, disks = bytes_to_copy(plan.moves.targets, plan.sizes), dict[int, tuple[str, list[int]]]()
     for node in plan.nodes:

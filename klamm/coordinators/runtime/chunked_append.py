@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, Entry
-from klamm.log.machine import Decision, Driver
+from klamm.log.state_machine import Decision, Driver
 
 STEPS: Final = 200
 KEY_BYTES: Final = 16384

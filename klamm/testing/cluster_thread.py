@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.errors import ClusterError
-from klamm.launch.node import NodeInProcess, Serving
+from klamm.launch.node import NodeInfo, NodeInProcess
 from klamm.launch.plan import NodePlan, nodes_in, plan_cluster
 from klamm.launch.ports import Ports
 from klamm.launch.runner import NodeEnded, NodeRunner, Runner, error_text
@@ -28,7 +28,7 @@ from klamm.testing.threads import on_cancel
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control.order import Controlled
+    from klamm.control.call import ControlledCluster
     from klamm.engine.choice import KafkaChoice
     from klamm.launch.spec import ClusterSpec
 
@@ -53,11 +53,11 @@ class NodeStatus(NamedTuple):
     """`serving`: the report of the node's last start."""
 
     plan: NodePlan
-    serving: Serving
+    serving: NodeInfo
     is_running: bool
 
 
-class Background:
+class ClusterThread:
     """Runs a cluster in an event loop on a daemon thread. The methods are for the threads of the test."""
 
     _runner: Runner
@@ -68,7 +68,7 @@ class Background:
         *,
         as_processes: bool,
         kafka: KafkaChoice | None = None,
-        on_begin: Callable[[Background], None] | None = None,
+        on_begin: Callable[[ClusterThread], None] | None = None,
     ) -> None:
         """Return when all nodes serve. Raises ClusterError. From the call of `on_begin` on, it can be stopped."""
         self._spec, self._as_processes, self._kafka = spec, as_processes, kafka
@@ -141,7 +141,7 @@ class Background:
         return self._call(call(self._controlled, name, arguments), is_cancellable=name not in _RUN_TO_THE_END)
 
     @property
-    def _controlled(self) -> Controlled:
+    def _controlled(self) -> ControlledCluster:
         if self._is_stopped:
             raise ClusterError("the cluster has been stopped")
         assert self._runner.controlled is not None

@@ -14,32 +14,32 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from klamm.client import groups
-from klamm.control.presence import Presence
+from klamm.control.member_tracker import MemberTracker
 from klamm.kproto.errors import KafkaError
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
 if TYPE_CHECKING:
-    from klamm.control.inside import Inside
-    from klamm.control.order import Order
+    from klamm.control.call import ControlCall
+    from klamm.control.node_context import NodeContext
     from klamm.coordinators.groups.group_shard import GroupShard
     from klamm.metadata.image.image import MetadataDelta, MetadataImage
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
 
 
-async def prepare_return(order: Order, declared: Mapping[str, int]) -> None:
+async def prepare_return(order: ControlCall, declared: Mapping[str, int]) -> None:
     """Call it before all topics are deleted. `declared`: the partitions of those that the reset creates again."""
-    counts = {name: count for read in await order.on_brokers(read_topics) for name, count in read.items()}
-    await order.on_brokers(keep_counts, counts | dict(declared))
-    highest = await order.on_any(_leader_epochs)
+    counts = {name: count for read in await order.run_on_brokers(read_topics) for name, count in read.items()}
+    await order.run_on_brokers(keep_counts, counts | dict(declared))
+    highest = await order.run_on_any_broker(_leader_epochs)
     await continue_epochs(order, highest)
 
 
-async def continue_epochs(order: Order, highest: Mapping[str, int]) -> None:
+async def continue_epochs(order: ControlCall, highest: Mapping[str, int]) -> None:
     """Make the next topic with each of these names begin above the given leader epoch."""
     for node in order.running:
-        await order.on(node, _keep_epochs, highest)
+        await order.run_on(node, _keep_epochs, highest)
 
 
 def leader_epochs(image: MetadataImage) -> dict[str, int]:
@@ -51,10 +51,10 @@ def leader_epochs(image: MetadataImage) -> dict[str, int]:
     return {name: epoch for name, epoch in epochs.items() if epoch and name not in INTERNAL_TOPICS}
 
 
-def read_topics(inside: Inside) -> Work[dict[str, int]]:
+def read_topics(inside: NodeContext) -> Work[dict[str, int]]:
     """Return the partition count of each topic to which a live group member has subscribed."""
     known, counts = inside.broker.metadata.image.topics.by_name, dict[str, int]()
-    live_groups = {group_id for group_id, _ in inside.kept(Presence).expected()}
+    live_groups = {group_id for group_id, _ in inside.singleton(MemberTracker).expected()}
     for group in [group for shard in inside.broker.groups.runtime.shards for group in shard.groups.values()]:
         if group.group_id in live_groups:
             counts |= {name: len(topic.partitions) for name, topic in known.items() if group.is_subscribed(name)}
@@ -62,19 +62,19 @@ def read_topics(inside: Inside) -> Work[dict[str, int]]:
     return counts
 
 
-def keep_counts(inside: Inside, counts: dict[str, int]) -> Work[None]:
+def keep_counts(inside: NodeContext, counts: dict[str, int]) -> Work[None]:
     inside.broker.topics.known_counts = counts
-    inside.kept(_Returns).read = set(counts)
+    inside.singleton(_Returns).read = set(counts)
     yield
 
 
-def _leader_epochs(inside: Inside) -> Work[dict[str, int]]:
+def _leader_epochs(inside: NodeContext) -> Work[dict[str, int]]:
     yield
     return leader_epochs(inside.broker.metadata.image)
 
 
-def _keep_epochs(inside: Inside, highest: Mapping[str, int]) -> Work[None]:
-    inside.kept(_Epochs).highest.update(highest)
+def _keep_epochs(inside: NodeContext, highest: Mapping[str, int]) -> Work[None]:
+    inside.singleton(_Epochs).highest.update(highest)
     yield
 
 

@@ -27,7 +27,7 @@ CLIENT_ID: Final = "klamm-node-control"
 _REQUEST_MS: Final = 10_000
 
 
-class Inside:
+class NodeContext:
     """One run of one node. On a node that is only a controller, `broker` lacks most of its ports.
 
     `services`: the HTTP services that are switched on, by name.
@@ -38,7 +38,7 @@ class Inside:
         self.clock = broker.clock
         self._kept: dict[Callable[..., Any], Any] = {}
 
-    def kept(self, kind: Callable[[Broker], R]) -> R:
+    def singleton(self, kind: Callable[[Broker], R]) -> R:
         """The one object of a class for this run of the node."""
         if kind not in self._kept:
             self._kept[kind] = kind(self.broker)
@@ -71,12 +71,14 @@ class Inside:
             self._client.close()
 
 
-def per_engine(function: Callable[Concatenate[Inside, P], R]) -> Callable[Concatenate[Inside, P], R]:
-    """For a part of a control that reads klamm's broker. With Kafka, the method of that name in `Outside` does it."""
+def per_engine(function: Callable[Concatenate[NodeContext, P], R]) -> Callable[Concatenate[NodeContext, P], R]:
+    """For a part of a control that reads klamm's broker. With Kafka, the method of that name in `KafkaNodeContext` does
+    it.
+    """
 
     @wraps(function)
-    def call(inside: Inside, /, *arguments: P.args, **named: P.kwargs) -> R:
-        if isinstance(inside, Inside):
+    def call(inside: NodeContext, /, *arguments: P.args, **named: P.kwargs) -> R:
+        if isinstance(inside, NodeContext):
             return function(inside, *arguments, **named)
         return getattr(inside, function.__name__.lstrip("_"))(*arguments, **named)
 
@@ -94,7 +96,7 @@ def coordinators(broker: Broker) -> list[CoordinatorRuntime[Any]]:
 
 
 @per_engine
-def check_loaded(inside: Inside) -> Work[None]:
+def check_loaded(inside: NodeContext) -> Work[None]:
     yield
     if any(runtime.is_loading for runtime in coordinators(inside.broker)):
         raise NotYet(f"broker {inside.broker.node_id} is loading its groups or transactions")

@@ -14,13 +14,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control import faults, sessions
+from klamm.control.call import ControlCall
 from klamm.control.errors import NotYet
 from klamm.control.groups import commit, remove_members
-from klamm.control.inside import Inside, check_loaded
-from klamm.control.order import Order
-from klamm.control.presence import OF_MEMBERS, SILENCE_MS, MemberKey, Presence
+from klamm.control.member_tracker import OF_MEMBERS, SILENCE_MS, MemberKey, MemberTracker
+from klamm.control.node_context import NodeContext, check_loaded
+from klamm.control.recreated_topics import continue_epochs, keep_counts, leader_epochs, read_topics
 from klamm.control.replicas import await_replication, positions
-from klamm.control.returning import continue_epochs, keep_counts, leader_epochs, read_topics
 from klamm.control.sequences import ByTopic, carry_over
 from klamm.control.topics import Deleted
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
@@ -29,7 +29,7 @@ from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.metadata_records import ProducerIdsRecord
 from klamm.kproto.request import TopicPartition
-from klamm.log.machine import Decision
+from klamm.log.state_machine import Decision
 from klamm.runtime.steps import Work, in_parts, waited
 from klamm.server.topic_listing import INTERNAL_TOPICS
 from klamm.tuples import NamedTuple
@@ -79,25 +79,25 @@ def raise_epochs(epochs: dict[TopicPartition, int], now: MetadataImage, wanted: 
 
 
 async def continue_metadata(
-    order: Order, known: Known, wanted: MetadataImage, epochs: Mapping[TopicPartition, int]
+    order: ControlCall, known: Known, wanted: MetadataImage, epochs: Mapping[TopicPartition, int]
 ) -> None:
     """Also gives partitions the leaders of the snapshot: the start of the nodes has elected others."""
 
     async def attempt() -> None:
         next_id = known.image.next_producer_id
-        if not any([await order.on(node, _write_metadata, next_id, wanted, epochs) for node in order.running]):
+        if not any([await order.run_on(node, _write_metadata, next_id, wanted, epochs) for node in order.running]):
             raise NotYet("the cluster has no active controller")
 
-    await order.settle()
-    await order.until(attempt)
-    await order.settle()
+    await order.wait_for_metadata()
+    await order.retry(attempt)
+    await order.wait_for_metadata()
     deleted = known.image.topics.by_name.keys() - wanted.topics.by_name.keys()
-    order.cluster.kept(Deleted).names.update(deleted)
+    order.cluster.singleton(Deleted).names.update(deleted)
     await continue_epochs(order, {name: epoch for name, epoch in leader_epochs(known.image).items() if name in deleted})
 
 
 def _write_metadata(
-    inside: Inside, next_producer_id: int, wanted: MetadataImage, epochs: Mapping[TopicPartition, int]
+    inside: NodeContext, next_producer_id: int, wanted: MetadataImage, epochs: Mapping[TopicPartition, int]
 ) -> Work[bool]:
     """Returns whether this is the active controller."""
     metadata = inside.broker.metadata
@@ -127,14 +127,14 @@ def _leaders(now: MetadataImage, wanted: MetadataImage, epochs: Mapping[TopicPar
                 yield new.to_record(topic_id, index)
 
 
-async def _await_coordinators(order: Order, topic: str) -> None:
+async def _await_coordinators(order: ControlCall, topic: str) -> None:
     """A snapshot from before the first group or transaction lacks their topic."""
-    await order.until(lambda: order.on_any(_create_internal, topic))
-    await order.settle()
-    await order.until(lambda: order.on_brokers(check_loaded))
+    await order.retry(lambda: order.run_on_any_broker(_create_internal, topic))
+    await order.wait_for_metadata()
+    await order.retry(lambda: order.run_on_brokers(check_loaded))
 
 
-def _create_internal(inside: Inside, topic: str) -> Work[None]:
+def _create_internal(inside: NodeContext, topic: str) -> Work[None]:
     if topic not in inside.broker.metadata.image.topics.by_name:
         yield from inside.broker.topics.create([topic])
     if topic not in inside.broker.metadata.image.topics.by_name:
@@ -144,15 +144,15 @@ def _create_internal(inside: Inside, topic: str) -> Work[None]:
 # -- producers --
 
 
-async def continue_producers(order: Order, known: Known) -> None:
+async def continue_producers(order: ControlCall, known: Known) -> None:
     await await_replication(order)
     await carry_over(order, known.sequences, {key: each.next_offset for key, each in (await positions(order)).items()})
     if known.transactions:
         await _await_coordinators(order, TRANSACTION_STATE_TOPIC)
-        await order.until(lambda: order.on_brokers(_adopt, known.transactions))
+        await order.retry(lambda: order.run_on_brokers(_adopt, known.transactions))
 
 
-def _adopt(inside: Inside, transactions: Mapping[str, Transaction]) -> Work[None]:
+def _adopt(inside: NodeContext, transactions: Mapping[str, Transaction]) -> Work[None]:
     """Those that this broker coordinates."""
     broker = inside.broker
     for name, transaction in transactions.items():
@@ -184,48 +184,48 @@ class FormerMembers:
         self._unaware = set(intervals_ms)
 
     @classmethod
-    async def of(cls, order: Order) -> FormerMembers:
+    async def of(cls, order: ControlCall) -> FormerMembers:
         intervals_ms: dict[MemberKey, float] = {}
         topics: dict[str, int] = {}
         groups: set[str] = set()
-        await order.until(lambda: order.cluster.on_running(check_loaded))
+        await order.retry(lambda: order.cluster.run_on_running_brokers(check_loaded))
         for node in order.cluster.running_brokers:
-            groups |= await order.on(node, _groups)
-            intervals_ms |= await order.on(node, _intervals_ms)
-            topics |= await order.on(node, read_topics)
+            groups |= await order.run_on(node, _groups)
+            intervals_ms |= await order.run_on(node, _intervals_ms)
+            topics |= await order.run_on(node, read_topics)
         return cls(intervals_ms, {name: count for name, count in topics.items() if name not in INTERNAL_TOPICS}, groups)
 
     @contextlib.asynccontextmanager
-    async def expelled(self, order: Order) -> AsyncIterator[None]:
+    async def expelled(self, order: ControlCall) -> AsyncIterator[None]:
         """Remove all members. Fetches are refused until the end: a member would read on from its former position.
 
         A fetch that is held would delay the request for the coordinator that follows it on its connection.
         """
         if self._unaware:
             await _await_coordinators(order, GROUP_METADATA_TOPIC)
-        await order.until(lambda: order.on_brokers(_expel_all, self._groups))
+        await order.retry(lambda: order.run_on_brokers(_expel_all, self._groups))
         if not self._unaware:
             yield
             return
-        await order.on_brokers(keep_counts, self._topics)
+        await order.run_on_brokers(keep_counts, self._topics)
         rule = await faults.fault(
             order, do="error", api=_BY_POSITION, error="NOT_LEADER_OR_FOLLOWER", times=1 << 40, optional=True
         )
         try:
-            await order.on_brokers(_observe, self, True)
+            await order.run_on_brokers(_observe, self, True)
             yield
         finally:
             await faults.clear(order, id=rule["id"])
-            await order.on_brokers(_observe, self, False)
+            await order.run_on_brokers(_observe, self, False)
 
-    async def await_aware(self, order: Order) -> int:
+    async def await_aware(self, order: ControlCall) -> int:
         """Wait until the members have joined again, or are overdue. Returns how many know that they were expelled."""
         clock, sizes = order.cluster.clock, Counter(group_id for group_id, _ in self._intervals_ms)
         deadlines_ms = {member: clock.monotonic_ms() + ms + SILENCE_MS for member, ms in self._intervals_ms.items()}
 
         async def check() -> int:
             # They come back with other ids.
-            back = Counter(group_id for found in await order.on_brokers(sessions.members) for group_id, _ in found)
+            back = Counter(group_id for found in await order.run_on_brokers(sessions.members) for group_id, _ in found)
             missing = [member for member in deadlines_ms if back[member[0]] < sizes[member[0]]]
             now_ms = clock.monotonic_ms()
             for member in set(missing) - self._unaware:
@@ -238,7 +238,7 @@ class FormerMembers:
                     )
             return len(deadlines_ms) - len(self._unaware.intersection(missing))
 
-        return await order.until(check)
+        return await order.retry(check)
 
     def wants(self, context: RequestContext) -> bool:
         return context.api_key in OF_MEMBERS
@@ -254,23 +254,23 @@ class FormerMembers:
                 self._unaware.discard((request.group_id, request.member_id))
 
 
-def _groups(inside: Inside) -> Work[set[str]]:
+def _groups(inside: NodeContext) -> Work[set[str]]:
     members = yield from sessions.members(inside)
     return inside.broker.groups.dissolved | {group_id for group_id, _ in members}
 
 
-def _intervals_ms(inside: Inside) -> Work[dict[MemberKey, float]]:
+def _intervals_ms(inside: NodeContext) -> Work[dict[MemberKey, float]]:
     yield
-    presence = inside.kept(Presence)
+    presence = inside.singleton(MemberTracker)
     return {member: presence.interval_ms(member) for member in sorted(presence.expected())}
 
 
-def _observe(inside: Inside, observer: FormerMembers, is_on: bool) -> Work[None]:
+def _observe(inside: NodeContext, observer: FormerMembers, is_on: bool) -> Work[None]:
     inside.broker.observe(observer, is_on)
     yield
 
 
-def _expel_all(inside: Inside, former: Collection[str]) -> Work[None]:
+def _expel_all(inside: NodeContext, former: Collection[str]) -> Work[None]:
     """Remove the members of the snapshot. Those of the `former` groups get UNKNOWN_MEMBER_ID, also without a group."""
     broker, runtime = inside.broker, inside.broker.groups.runtime
     yield from check_loaded(inside)

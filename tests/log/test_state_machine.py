@@ -10,7 +10,7 @@ import pytest
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.log.machine import CancelTimer, Decision, Driver, KeyedCommand, SetTimer
+from klamm.log.state_machine import CancelTimer, Decision, Driver, KeyedCommand, SetTimer
 from klamm.runtime.reply import Reply
 from tests.clock import FakeClock
 

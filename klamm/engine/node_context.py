@@ -1,4 +1,5 @@
-"""What stands for `klamm.control.inside.Inside` with Kafka: requests to a broker, and the notes of the proxies.
+"""What stands for `klamm.control.node_context.NodeContext` with Kafka: requests to a broker, and the notes of the
+proxies.
 
 The parts of controls that use only operations of `klamm.client` run as they are. Each part that is marked `per_engine`
 has a method of its name here.
@@ -19,8 +20,8 @@ from klamm.client.operation import ANY_BROKER, FindLeaders, Operation, Send
 from klamm.client.routing import NoSuchPartition, find_topic, send_to_coordinator
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.fetches import Reading
-from klamm.control.inside import CLIENT_ID
 from klamm.control.leaders import Placement
+from klamm.control.node_context import CLIENT_ID
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.runtime.partitioner import partition_for
 from klamm.kproto import errors
@@ -39,7 +40,7 @@ from klamm.system import real_time
 if TYPE_CHECKING:
     from klamm.control.consumers import ConsumerNotes
     from klamm.control.report import Row
-    from klamm.engine.front import Front
+    from klamm.engine.fault_proxy import FaultProxy
     from klamm.engine.node import KafkaNode
     from klamm.faults.rules import Rule
     from klamm.http.message import Request, Response
@@ -60,7 +61,7 @@ def ask(request: Any, destination: int = ANY_BROKER, newest: int | None = None) 
     return (yield Send(destination, request, newest))
 
 
-class Outside:
+class KafkaNodeContext:
     """One call of a part of a control, with its own connections. Operations run on threads, all else in the loop."""
 
     services: Mapping[str, Any] = {}
@@ -71,7 +72,7 @@ class Outside:
         self._client: Client | None = None
 
     @property
-    def _front(self) -> Front:
+    def _front(self) -> FaultProxy:
         assert self._node.front is not None
         return self._node.front
 
@@ -284,7 +285,7 @@ class Outside:
 
     def verdict(self, request: Request) -> Work[Response]:
         """A cluster with users has no control port."""
-        from klamm.control.port import ALLOWED
+        from klamm.control.http_api import ALLOWED
 
         yield
         return ALLOWED

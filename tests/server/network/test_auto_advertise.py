@@ -18,7 +18,7 @@ from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.request import ReachedAddress
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.network.reached_address import ReachedAddresses, port_mapping_sources
+from klamm.server.network.auto_advertise import ReachedAddresses, port_mapping_sources
 from klamm.server.node import Node
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient

@@ -22,7 +22,7 @@ from klamm.metadata.raft.messages import BeginQuorumEpochRequest
 if TYPE_CHECKING:
     from klamm.server.broker import Broker
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("klamm.server.leaving")  # a released name, which users configure
 
 _CHECK_MS: Final = 100.0
 """Changes of the voters are not in the metadata image, so nothing announces them."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from klamm.server.config.foreign import warning_for
+from klamm.server.config.third_party import warning_for
 
 
 @pytest.mark.parametrize(

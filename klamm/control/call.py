@@ -14,14 +14,14 @@ from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
-    from klamm.control.inside import Inside
+    from klamm.control.node_context import NodeContext
     from klamm.control.seeding import Seed
     from klamm.runtime.clock import Clock
     from klamm.runtime.steps import Work
 
 R = TypeVar("R")
 P = ParamSpec("P")
-InNode: TypeAlias = "Callable[Concatenate[Inside, P], Work[R]]"
+InNode: TypeAlias = "Callable[Concatenate[NodeContext, P], Work[R]]"
 
 _POLL_FIRST_MS, _POLL_MAX_MS = 1, 20
 _FINISH_MS: Final = 10_000
@@ -56,10 +56,10 @@ class Node(Protocol):
     async def kill(self) -> None: ...
 
     async def call(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
-        """See `Inside.execute`. Raises BROKER_NOT_AVAILABLE if the node is not running, or ends meanwhile."""
+        """See `NodeContext.execute`. Raises BROKER_NOT_AVAILABLE if the node is not running, or ends meanwhile."""
 
 
-class Controlled:
+class ControlledCluster:
     """A cluster whose nodes have started, and what its controls keep. Create it in the event loop of the nodes."""
 
     may_have_children = True
@@ -73,7 +73,7 @@ class Controlled:
         self.exclusive = asyncio.Lock()
         self.repeated: dict[Hashable, tuple[Callable[..., Any], Sequence[Any]]] = {}
         """Functions with their arguments, which are called inside each broker that starts again."""
-        self.on_reset: dict[Hashable, Callable[[Order], Awaitable[None]]] = {}
+        self.on_reset: dict[Hashable, Callable[[ControlCall], Awaitable[None]]] = {}
         """What a control that has been used must undo in a reset, before all else."""
         self.seed: Seed | None = None
         """What was declared for the start."""
@@ -98,7 +98,7 @@ class Controlled:
     def running_brokers(self) -> list[Node]:
         return [node for node in self.brokers if node.is_ready]
 
-    def kept(self, kind: Callable[[], R]) -> R:
+    def singleton(self, kind: Callable[[], R]) -> R:
         """The one object of a class for the life of the cluster."""
         if kind not in self._kept:
             self._kept[kind] = kind()
@@ -109,14 +109,14 @@ class Controlled:
         """What does the control `name` on this cluster; `function` is klamm's. Raises ControlError."""
         return function
 
-    def order(self, timeout_s: float) -> Order:
-        return Order(self, timeout_s)
+    def order(self, timeout_s: float) -> ControlCall:
+        return ControlCall(self, timeout_s)
 
     async def begin(self) -> None:
         """Remember the state after the start, and watch what controls need to know."""
         from klamm.control.baseline import remember_metadata
         from klamm.control.consumers import watch_consumers
-        from klamm.control.presence import watch_members
+        from klamm.control.member_tracker import watch_members
         from klamm.control.report import begin_report
 
         order = self.order(0)
@@ -125,7 +125,7 @@ class Controlled:
         await begin_report(order)
         await remember_metadata(order)
 
-    async def on_running(self, function: Callable[..., Any], *arguments: Any) -> list[Any]:
+    async def run_on_running_brokers(self, function: Callable[..., Any], *arguments: Any) -> list[Any]:
         """The results of a function inside the brokers that run, if any do. One that ends meanwhile has none."""
 
         async def results(node: Node) -> list[Any]:
@@ -138,7 +138,7 @@ class Controlled:
     async def repeat(self, key: Hashable, function: Callable[..., Any], *arguments: Any) -> None:
         """Call a function inside the running brokers, and in each that starts later. This replaces that of `key`."""
         self.repeated[key] = function, arguments
-        await self.on_running(function, *arguments)
+        await self.run_on_running_brokers(function, *arguments)
 
     async def end_node(self, node: Node, *, is_clean: bool) -> None:
         """Stop or kill a node. Its owner does not take that for a failure."""
@@ -162,10 +162,10 @@ class Controlled:
                 await node.call(admit_clients, ())
 
 
-class Order:
+class ControlCall:
     """One call of a control. `missing`: why it is still waiting."""
 
-    def __init__(self, cluster: Controlled, timeout_s: float) -> None:
+    def __init__(self, cluster: ControlledCluster, timeout_s: float) -> None:
         self.cluster = cluster
         self.timeout_s = timeout_s
         self._deadline_ms = cluster.clock.monotonic_ms() + 1000 * timeout_s
@@ -189,17 +189,17 @@ class Order:
             raise ControlError(NOT_FOUND, f"there is no node {node_id} under control; the nodes are {known}")
         return self.cluster.nodes[node_id]
 
-    async def on(self, node: Node, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> R:
+    async def run_on(self, node: Node, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> R:
         """The result of a function inside a node. It gets its arguments by position. Raises what it raises."""
         result: R = await node.call(function, arguments)
         return result
 
-    async def on_any(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> R:
+    async def run_on_any_broker(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> R:
         """The same inside a running broker."""
         result: R = await self.brokers[0].call(function, arguments)
         return result
 
-    async def on_brokers(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> list[R]:
+    async def run_on_brokers(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> list[R]:
         """The same inside all running brokers, at the same time."""
         return list(await asyncio.gather(*(node.call(function, arguments) for node in self.brokers)))
 
@@ -207,7 +207,7 @@ class Order:
         """Name the reason for a timeout in the next step."""
         self.missing = NotYet(reason)
 
-    async def until(self, attempt: Callable[[], Awaitable[R]]) -> R:
+    async def retry(self, attempt: Callable[[], Awaitable[R]]) -> R:
         """The result of the first attempt that raises neither NotYet nor a passing KafkaError. Raises TimeoutError."""
         clock, pause_ms = self.cluster.clock, _POLL_FIRST_MS
         while True:
@@ -247,21 +247,21 @@ class Order:
         finally:
             self._deadline_ms = deadline_ms
 
-    async def settle(self) -> None:
+    async def wait_for_metadata(self) -> None:
         """Wait until all running brokers have applied the metadata that any running node has."""
 
         async def attempt() -> None:
-            offsets = await asyncio.gather(*(self.on(node, _metadata_offset) for node in self.running))
-            await self.on_brokers(_applied, max(offsets, default=0))
+            offsets = await asyncio.gather(*(self.run_on(node, _metadata_offset) for node in self.running))
+            await self.run_on_brokers(_applied, max(offsets, default=0))
 
-        await self.until(attempt)
+        await self.retry(attempt)
 
     async def require_all_brokers(self, *, includes_stopped: bool = False) -> None:
         """Raise ControlError if the cluster has a broker that was started elsewhere, such as in another container.
 
         A control that deletes data passes `includes_stopped`: a broker that is down still owns its partitions.
         """
-        registered = await self.on_any(_registered_brokers)
+        registered = await self.run_on_any_broker(_registered_brokers)
         for node_id in sorted(registered.keys() - self.cluster.nodes.keys()):
             if registered[node_id]:
                 message = f"broker {node_id} was started elsewhere, and this needs all: use klamm start --brokers"
@@ -274,7 +274,7 @@ class Order:
                 raise ControlError(CONFLICT, message)
 
 
-def admit_clients(inside: Inside) -> Work[None]:
+def admit_clients(inside: NodeContext) -> Work[None]:
     """Release the client requests that a broker has held since its startup."""
     from klamm.server.network.injected_fault import faults_of
 
@@ -282,18 +282,18 @@ def admit_clients(inside: Inside) -> Work[None]:
     yield
 
 
-def _metadata_offset(inside: Inside) -> Work[int]:
+def _metadata_offset(inside: NodeContext) -> Work[int]:
     yield
     return inside.broker.metadata.current_offset
 
 
-def _applied(inside: Inside, offset: int) -> Work[None]:
+def _applied(inside: NodeContext, offset: int) -> Work[None]:
     if inside.broker.metadata.current_offset < offset:
         raise NotYet(f"broker {inside.broker.node_id} lacks the latest metadata")
     yield inside.broker.replicas.applied()
 
 
-def _registered_brokers(inside: Inside) -> Work[dict[int, bool]]:
+def _registered_brokers(inside: NodeContext) -> Work[dict[int, bool]]:
     """Return whether each registered broker is running, by its id."""
     yield
     cluster = inside.broker.metadata.image.cluster

@@ -15,11 +15,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
-from klamm.control.inside import per_engine
+from klamm.control.node_context import per_engine
 from klamm.control.records import Record
 from klamm.control.table import CONTROLS, call, describe
+from klamm.http.cors import Sites
 from klamm.http.message import Handler, Request, Response, pipeline
-from klamm.http.other_sites import Sites
 from klamm.http.server import HttpServer
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import ANONYMOUS
@@ -37,15 +37,15 @@ from klamm.system.text_files import decode_text
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from klamm.control.inside import Inside
-    from klamm.control.order import Controlled
+    from klamm.control.call import ControlledCluster
+    from klamm.control.node_context import NodeContext
     from klamm.runtime.clock import Clock
     from klamm.runtime.network import Network, TlsContext
     from klamm.schemas.record_json import DecodedRecord
     from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("klamm.control.port")  # a released name, which users configure
 
 _ROOT: Final = "/control"
 ALLOWED: Final = Response(204)
@@ -59,7 +59,12 @@ class ControlPort:
     """
 
     def __init__(
-        self, cluster: Controlled, network: Network, config: BrokerConfig, hosts: Sequence[str] = (), secret: str = ""
+        self,
+        cluster: ControlledCluster,
+        network: Network,
+        config: BrokerConfig,
+        hosts: Sequence[str] = (),
+        secret: str = "",
     ) -> None:
         self._cluster, self._tls = cluster, None if secret else _tls_of(config, cluster.clock)
         self._prefix = secret and f"/{secret}"
@@ -139,7 +144,7 @@ class ControlPort:
         credentials = request.headers.get("authorization", ""), request.certificate
         digest = hashlib.sha256(repr(credentials).encode()).digest()
         try:
-            verdict = await self._cluster.order(0).on_any(_verdict, request)
+            verdict = await self._cluster.order(0).run_on_any_broker(_verdict, request)
         except (ControlError, KafkaError):
             if digest in self._admitted or not self._is_protected:
                 return None
@@ -221,6 +226,6 @@ class _Gate(HttpService):
 
 
 @per_engine
-def _verdict(inside: Inside, request: Request) -> Work[Response]:
-    verdict: Response = yield from waited(inside.kept(_Gate).check(request))
+def _verdict(inside: NodeContext, request: Request) -> Work[Response]:
+    verdict: Response = yield from waited(inside.singleton(_Gate).check(request))
     return verdict

@@ -12,9 +12,9 @@ from klamm.kproto.messages.leave_group import LeaveGroupRequest, LeaveGroupRespo
 from klamm.kproto.request import RequestContext
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import do_at_once
-from klamm.server.network.portions import ELEMENTS_PER_STEP, handle_in_portions
 from klamm.server.network.responses import encode_long_response
 from klamm.server.network.routes import find_route
+from klamm.server.network.split_requests import ELEMENTS_PER_STEP, handle_in_portions
 
 
 class Handler:

@@ -6,7 +6,7 @@ import pytest
 
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.properties import parse_properties
-from klamm.server.config.unserved import UnservedError
+from klamm.server.config.unsupported import UnsupportedSettingError
 
 NODE = "process.roles=broker\nnode.id=1\ncontroller.listener.names=C\ncontroller.quorum.bootstrap.servers=h:1\n"
 
@@ -31,7 +31,7 @@ def load(properties: str) -> BrokerConfig:
     ],
 )
 def test_refused_by_name(properties: str, name: str, reason: str) -> None:
-    with pytest.raises(UnservedError, match=reason) as caught:
+    with pytest.raises(UnsupportedSettingError, match=reason) as caught:
         load(properties)
     assert caught.value.name == name
     assert str(caught.value).startswith(f"{name}: ")
@@ -59,19 +59,19 @@ def test_settings_without_protection_in_kafka_are_accepted(properties: str) -> N
 
 
 def test_protection_is_refused_in_every_layer() -> None:
-    with pytest.raises(UnservedError, match="KAFKA_AUTHORIZER_CLASS_NAME"):
+    with pytest.raises(UnsupportedSettingError, match="KAFKA_AUTHORIZER_CLASS_NAME"):
         BrokerConfig.load(environ={"KAFKA_AUTHORIZER_CLASS_NAME": "org.example.Authorizer"})
-    with pytest.raises(UnservedError, match="command line"):
+    with pytest.raises(UnsupportedSettingError, match="command line"):
         BrokerConfig.load(overrides={"create.topic.policy.class.name": "org.example.Policy"})
 
 
 def test_the_error_does_not_show_secrets() -> None:
-    with pytest.raises(UnservedError) as caught:
+    with pytest.raises(UnsupportedSettingError) as caught:
         load("config.providers=file\nssl.key.password=hunter2${file:/secrets:tail}")
     assert "${file:/secrets:tail}" in str(caught.value)
     assert "hunter2" not in str(caught.value)
 
 
 def test_changes_are_refused_like_static_settings() -> None:
-    with pytest.raises(UnservedError, match="unchecked"):
+    with pytest.raises(UnsupportedSettingError, match="unchecked"):
         BrokerConfig.load().changed(dynamic_broker={"create.topic.policy.class.name": "org.example.Policy"})

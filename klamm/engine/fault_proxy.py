@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.consumers import NOTED_APIS, ConsumerNotes
 from klamm.control.fetches import Reading
-from klamm.control.presence import OF_MEMBERS, MemberKey
+from klamm.control.member_tracker import OF_MEMBERS, MemberKey
 from klamm.control.report import Row, failure_row
 from klamm.faults import rules
 from klamm.faults.items import items_of, items_text
@@ -42,7 +42,7 @@ class _AdvertisedProxy(Proxy):
         return address
 
 
-class Front:
+class FaultProxy:
     """A `Watcher`. `names`: those of all brokers. Times are those of the monotonic clock."""
 
     def __init__(self, node_id: int, port: int, broker_port: int, clock: Clock, names: TopicNames) -> None:
