@@ -75,8 +75,8 @@ def _login(settings: Mapping[str, str]) -> Login:
 
 def login_options(settings: Mapping[str, str], mechanism: str) -> Mapping[str, str]:
     """Those of the setting, or else of the section for clients in the JAAS file that KAFKA_OPTS names."""
-    from klamm.server.config.environment import settings_from
-    from klamm.server.config.system_properties import system_properties
+    from klamm.server.config.sources.environment import settings_from
+    from klamm.server.config.sources.system_properties import system_properties
     from klamm.server.config.values import ConfigError
     from klamm.server.security.sasl.jaas import options_of, parse_jaas, read_jaas_file
 

@@ -161,7 +161,7 @@ def _check_options(args: argparse.Namespace) -> None:
 def _access(args: argparse.Namespace) -> Access:
     """How to connect to the servers. Raises ConfigError, OSError."""
     from klamm.cli.client_access import access_from, read_settings
-    from klamm.server.config.environment import file_content
+    from klamm.server.config.sources.environment import file_content
     from klamm.server.config.values import ConfigError
 
     if not any(getattr(args, name) for name in _TLS):

@@ -18,9 +18,9 @@ from klamm.launch.runner import Runner, run_main, serve
 from klamm.launch.spec import CONTROL_PORT, DEFAULT_DATA_DIR, DEFAULT_SECURE_DIR, SERVICE_PORTS, SHARED, ClusterSpec
 from klamm.runtime.tasks import spawn
 from klamm.server.config.broker_config import parse_overrides
-from klamm.server.config.client_listener import advertised_host
-from klamm.server.config.environment import log_level_from
-from klamm.server.config.profiles import DEFAULT_HOST, PROFILES
+from klamm.server.config.sources.client_listener import advertised_host
+from klamm.server.config.sources.environment import log_level_from
+from klamm.server.config.sources.profiles import DEFAULT_HOST, PROFILES
 from klamm.system import processes
 
 if TYPE_CHECKING:

@@ -16,8 +16,8 @@ from klamm.client.reading import Consumed, Reader
 from klamm.client.routing import by_topic, partitions_of, send_to_coordinator
 from klamm.client.topics import await_topics
 from klamm.kproto import errors
-from klamm.kproto.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from klamm.kproto.messages.heartbeat import HeartbeatRequest
 from klamm.kproto.messages.join_group import JoinGroupRequest
 from klamm.kproto.messages.leave_group import LeaveGroupRequest

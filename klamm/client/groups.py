@@ -10,8 +10,8 @@ from klamm.client.operation import Backoff, FindCoordinator, FindCoordinators, O
 from klamm.client.routing import COORDINATOR_MOVED, by_topic, send_to_coordinator
 from klamm.kproto import errors
 from klamm.kproto.catalog import message_class
-from klamm.kproto.consumer_protocol import ConsumerProtocolAssignment
 from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.formats.consumer_protocol import ConsumerProtocolAssignment
 from klamm.kproto.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
 from klamm.kproto.messages.delete_groups import DeleteGroupsRequest
 from klamm.kproto.messages.delete_share_group_offsets import DeleteShareGroupOffsetsRequest

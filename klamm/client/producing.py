@@ -7,13 +7,13 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
+from klamm.client.murmur2 import murmur2
 from klamm.client.operation import ANY_BROKER, TIMEOUT_MS, Backoff, Offload, Operation, Send, check
 from klamm.client.routing import COORDINATOR_MOVED, LEADER_MOVED, NO_RESPONSE, ForLeaders, find_topic, send_to_leaders
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.produce import ProduceRequest
-from klamm.kproto.murmur2 import murmur2
 from klamm.kproto.records import NO_SEQUENCE, Headers, Record, add_sequence, build_batch
 from klamm.kproto.request import TopicPartition
 from klamm.tuples import NamedTuple

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.console.tail import Tail
+from klamm.console.records.tail import Tail
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from klamm.console.parameters import Parameters
     from klamm.console.peers import Peers
     from klamm.console.rebalances import Rebalances
-    from klamm.console.record_filter import Test
+    from klamm.console.records.record_filter import Test
     from klamm.console.request_observer import RequestObserver
     from klamm.metadata.image.image import MetadataDelta
     from klamm.runtime.steps import Work

@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl
 
-from klamm.console import acls, brokers, changes, groups, transactions
+from klamm.console import acls, brokers, changes, groups
 from klamm.console.activity import Activity
 from klamm.console.assets import page_response
 from klamm.console.cluster import Cluster
@@ -19,10 +19,11 @@ from klamm.console.live import WATCHED_MAX, Watched, keep_up_to_date
 from klamm.console.overview import overview
 from klamm.console.parameters import Parameters, body_of, query_of
 from klamm.console.polls import Polls
-from klamm.console.producing import Producing
 from klamm.console.rebalances import Rebalances
-from klamm.console.record_filter import parse_filter
-from klamm.console.records import Records
+from klamm.console.records import transactions
+from klamm.console.records.api import Records
+from klamm.console.records.producing import Producing
+from klamm.console.records.record_filter import parse_filter
 from klamm.console.request_observer import RequestObserver
 from klamm.console.topics import Topics
 from klamm.http.json_body import json_body

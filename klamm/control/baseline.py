@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 
 from klamm.control.errors import NotYet
 from klamm.control.node_context import per_engine
-from klamm.kproto import metadata_records as m
+from klamm.kproto.formats import metadata_records as m
 from klamm.metadata.image.image import EMPTY, TOPIC_RESOURCE, MetadataImage
 from klamm.runtime.steps import Work, in_parts, waited
 

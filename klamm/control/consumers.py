@@ -68,7 +68,7 @@ def _topics_of(api_key: int, request: Any, response: Any) -> Sequence[str | byte
         # The coordinator resolves a regular expression, so only the assignment shows the topics that match it.
         assigned = response.assignment.topic_partitions if response.assignment else ()
         return [*(request.subscribed_topic_names or ()), *(each.topic_id for each in assigned)]
-    from klamm.kproto.consumer_protocol import ConsumerProtocolSubscription
+    from klamm.kproto.formats.consumer_protocol import ConsumerProtocolSubscription
 
     if request.protocol_type == "consumer" and request.protocols:
         with contextlib.suppress(ProtocolError):  # the coordinator does not check the bytes either

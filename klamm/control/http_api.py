@@ -27,8 +27,8 @@ from klamm.runtime.reply import Reply
 from klamm.runtime.steps import MS_PER_TURN, Work, waited
 from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.authorizer_settings import authorizer_settings
-from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listener_settings import ListenerSettings
+from klamm.server.config.sources.client_listener import advertised_host
 from klamm.server.http_services import HttpService, asks_users, http_listener
 from klamm.server.security.permissions import authorizer_of
 from klamm.system.tcp import LOOPBACK_HOSTS

@@ -27,7 +27,7 @@ from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.metadata_records import ProducerIdsRecord
+from klamm.kproto.formats.metadata_records import ProducerIdsRecord
 from klamm.kproto.request import TopicPartition
 from klamm.log.state_machine import Decision
 from klamm.runtime.steps import Work, in_parts, waited

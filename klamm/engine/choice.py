@@ -58,7 +58,7 @@ def not_offered(spec: ClusterSpec) -> str:
     """Why Kafka cannot be this cluster; "" if it can."""
     from klamm.metadata.features import KRAFT_VERSION
     from klamm.presets.preset import CLIENT_TLS, TLS, parse_kinds
-    from klamm.server.config.local_cluster import RESERVED
+    from klamm.server.config.sources.local_cluster import RESERVED
 
     for name in spec.services:
         return f"{name} is not offered with Kafka: the HTTP services are klamm's"

@@ -19,7 +19,7 @@ from klamm.proxy.faults import Faults
 from klamm.proxy.proxy import Proxy
 from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.network import TcpNetwork
-from klamm.server.config.profiles import DEFAULT_HOST
+from klamm.server.config.sources.profiles import DEFAULT_HOST
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence

@@ -20,7 +20,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.launch.node import NodeInfo
 from klamm.launch.runner import NodeEnded
 from klamm.runtime.tasks import spawn
-from klamm.server.config.profiles import DEFAULT_HOST
+from klamm.server.config.sources.profiles import DEFAULT_HOST
 
 if TYPE_CHECKING:
     from klamm.control.report import Row

@@ -26,8 +26,8 @@ from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.runtime.partitioner import partition_for
 from klamm.kproto import errors
 from klamm.kproto.catalog import message_class
-from klamm.kproto.consumer_protocol import ConsumerProtocolSubscription
 from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.formats.consumer_protocol import ConsumerProtocolSubscription
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest

@@ -17,9 +17,9 @@ from klamm.log.disk.disk import RealDisk
 from klamm.presets.secure_folder import write_private
 from klamm.server.config.addresses import Address, address_text, parse_address
 from klamm.server.config.authorizer_settings import SUPER_USERS
-from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listeners import ADVERTISED, CONTROLLER_NAMES, LISTENERS
-from klamm.server.config.properties import escape_for_java
+from klamm.server.config.sources.client_listener import advertised_host
+from klamm.server.config.sources.properties import escape_for_java
 from klamm.server.config.values import split_list
 
 BOOTSTRAP: Final = "controller.quorum.bootstrap.servers"

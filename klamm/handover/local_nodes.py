@@ -12,7 +12,7 @@ from klamm.engine.installation import Installation, log4j_settings
 from klamm.handover.options import KAFKA, HandOverOptions, NewNode
 from klamm.kproto.release import KAFKA_VERSION
 from klamm.log.dirs.meta_properties import FILE
-from klamm.server.config.environment import JAAS_FILE
+from klamm.server.config.sources.environment import JAAS_FILE
 from klamm.system import detached
 
 _LOG: Final = "node.log"

@@ -25,7 +25,7 @@ from klamm.server.config.addresses import PORT_MAX, Address, address_text, parse
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.definitions import UnknownConfigError
 from klamm.server.config.listeners import ADVERTISED, ANY_HOST, CONTROLLER_NAMES, LISTENERS
-from klamm.server.config.profiles import DEFAULT_HOST, DEFAULT_PORT
+from klamm.server.config.sources.profiles import DEFAULT_HOST, DEFAULT_PORT
 from klamm.server.config.unsupported import UnsupportedSettingError
 from klamm.server.config.values import ConfigError, split_list
 from klamm.system.machine_name import machine_name

@@ -21,7 +21,7 @@ from klamm.presets.secure_folder import stored_secret
 from klamm.server.config.authorizer_settings import CLASS_NAME, SUPER_USERS, is_open_by_default
 from klamm.server.config.listener_settings import CLIENT_AUTH, JAAS_CONFIG, SERVER_HANDLER, ListenerSettings
 from klamm.server.config.listeners import CONTROLLER_NAMES, LISTENERS, PLAINTEXT, PROTOCOL_MAP
-from klamm.server.config.profiles import CONTROLLER
+from klamm.server.config.sources.profiles import CONTROLLER
 from klamm.server.config.values import split_list
 from klamm.server.security.node_secret import NODE_PRINCIPAL, NODE_USER, VARIABLE, node_login, only_for_nodes
 

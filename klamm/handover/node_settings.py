@@ -18,10 +18,10 @@ from klamm.kproto.release import KAFKA_RELEASE
 from klamm.server.config import no_effect, third_party
 from klamm.server.config.authorizer_settings import ACL_AUTHORIZERS, CLASS_NAME, STANDARD_AUTHORIZER
 from klamm.server.config.definitions import BROKER, BROKER_QUOTA, definitions
-from klamm.server.config.environment import JAAS_FILE
 from klamm.server.config.keys import Required
 from klamm.server.config.listener_settings import prefixed_key
-from klamm.server.config.local_cluster import AUTO_JOIN
+from klamm.server.config.sources.environment import JAAS_FILE
+from klamm.server.config.sources.local_cluster import AUTO_JOIN
 from klamm.server.config.unsupported import refusals
 from klamm.server.config.values import render, split_list
 

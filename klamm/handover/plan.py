@@ -16,8 +16,8 @@ from klamm.handover.options import HandOverOptions, NewNode, TargetCluster
 from klamm.handover.placement import place
 from klamm.kproto.request import TopicPartition
 from klamm.metadata import features
-from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listeners import ADVERTISED, CONTROLLER_NAMES, LISTENERS
+from klamm.server.config.sources.client_listener import advertised_host
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:

@@ -22,7 +22,7 @@ from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest
 from klamm.launch.ports import is_free
 from klamm.log.log_config import is_true
 from klamm.metadata import features
-from klamm.server.config.local_cluster import AUTO_JOIN
+from klamm.server.config.sources.local_cluster import AUTO_JOIN
 from klamm.system.humanize import size_text
 from klamm.system.trees import disk_space
 

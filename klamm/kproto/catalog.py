@@ -9,14 +9,14 @@ import importlib
 
 from klamm.kproto.schema import Message
 
-# Requests and responses are in `messages/`, one module per API. This lists everything else by file.
+# Requests and responses are in `messages/`, one module per API. This lists everything else by module.
 _FILES: dict[str, tuple[str, ...]] = {
-    "consumer_protocol": (
+    "formats.consumer_protocol": (
         "ConsumerProtocolAssignment",
         "ConsumerProtocolSubscription",
         "SubscriptionInfoData",
     ),
-    "control_records": (
+    "formats.control_records": (
         "ControlRecordTypeSchema",
         "EndTxnMarker",
         "KRaftVersionRecord",
@@ -25,7 +25,7 @@ _FILES: dict[str, tuple[str, ...]] = {
         "SnapshotHeaderRecord",
         "VotersRecord",
     ),
-    "group_records": (
+    "formats.group_records": (
         "ConsumerGroupCurrentMemberAssignmentKey",
         "ConsumerGroupCurrentMemberAssignmentValue",
         "ConsumerGroupMemberMetadataKey",
@@ -51,7 +51,7 @@ _FILES: dict[str, tuple[str, ...]] = {
         "RequestHeader",
         "ResponseHeader",
     ),
-    "metadata_records": (
+    "formats.metadata_records": (
         "AbortTransactionRecord",
         "AccessControlEntryRecord",
         "BeginTransactionRecord",
@@ -80,13 +80,13 @@ _FILES: dict[str, tuple[str, ...]] = {
         "UserScramCredentialRecord",
         "ZkMigrationStateRecord",
     ),
-    "remote_log_records": (
+    "formats.remote_log_records": (
         "RemoteLogSegmentMetadataRecord",
         "RemoteLogSegmentMetadataSnapshotRecord",
         "RemoteLogSegmentMetadataUpdateRecord",
         "RemotePartitionDeleteMetadataRecord",
     ),
-    "share_group_records": (
+    "formats.share_group_records": (
         "ShareGroupCurrentMemberAssignmentKey",
         "ShareGroupCurrentMemberAssignmentValue",
         "ShareGroupMemberMetadataKey",
@@ -100,19 +100,19 @@ _FILES: dict[str, tuple[str, ...]] = {
         "ShareGroupTargetAssignmentMetadataKey",
         "ShareGroupTargetAssignmentMetadataValue",
     ),
-    "share_state_records": (
+    "formats.share_state_records": (
         "ShareSnapshotKey",
         "ShareSnapshotValue",
         "ShareUpdateKey",
         "ShareUpdateValue",
     ),
-    "state_files": (
+    "formats.state_files": (
         "AbortedTxn",
         "DefaultPrincipalData",
         "ProducerSnapshot",
         "QuorumStateData",
     ),
-    "streams_group_records": (
+    "formats.streams_group_records": (
         "StreamsGroupCurrentMemberAssignmentKey",
         "StreamsGroupCurrentMemberAssignmentValue",
         "StreamsGroupMemberMetadataKey",
@@ -126,7 +126,7 @@ _FILES: dict[str, tuple[str, ...]] = {
         "StreamsGroupTopologyKey",
         "StreamsGroupTopologyValue",
     ),
-    "transaction_records": (
+    "formats.transaction_records": (
         "TransactionLogKey",
         "TransactionLogValue",
     ),

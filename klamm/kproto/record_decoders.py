@@ -105,7 +105,9 @@ def _coordinator(record: Record, modules: tuple[str, ...]) -> Decoded:
 
 
 def _offsets(record: Record) -> Decoded:
-    decoded = _coordinator(record, ("group_records", "share_group_records", "streams_group_records"))
+    decoded = _coordinator(
+        record, ("formats.group_records", "formats.share_group_records", "formats.streams_group_records")
+    )
     if decoded.value is not None and decoded.key["name"] == "GroupMetadata":
         _open_members(decoded.value["data"], record)
     return decoded
@@ -136,11 +138,11 @@ def _embedded(name: str, base64: str) -> dict[str, Any]:
 
 
 def _transaction_log(record: Record) -> Decoded:
-    return _coordinator(record, ("transaction_records",))
+    return _coordinator(record, ("formats.transaction_records",))
 
 
 def _share_group_state(record: Record) -> Decoded:
-    return _coordinator(record, ("share_state_records",))
+    return _coordinator(record, ("formats.share_state_records",))
 
 
 # -- records with a framed value and no key --
@@ -182,11 +184,11 @@ def _frame(record: Record, module: str) -> Decoded:
 
 
 def _cluster_metadata(record: Record) -> Decoded:
-    return _frame(record, "metadata_records")
+    return _frame(record, "formats.metadata_records")
 
 
 def _remote_log_metadata(record: Record) -> Decoded:
-    return _frame(record, "remote_log_records")
+    return _frame(record, "formats.remote_log_records")
 
 
 # -- control records --

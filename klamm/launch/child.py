@@ -27,7 +27,7 @@ from klamm.launch.plan import ClusterPlan, NodePlan
 from klamm.launch.runner import NodeEnded, Runner, run_main, serve
 from klamm.launch.spec import ClusterSpec
 from klamm.runtime.tasks import spawn
-from klamm.server.config.properties import Property
+from klamm.server.config.sources.properties import Property
 from klamm.system import processes
 
 log = logging.getLogger("klamm.launch.child")  # in the child, __name__ is "__main__"

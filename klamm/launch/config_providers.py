@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from klamm.server.config.properties import PropertiesError, decode, parse_properties
+from klamm.server.config.sources.properties import PropertiesError, decode, parse_properties
 from klamm.server.config.values import ConfigError
 
 _VARIABLE: Final = re.compile(r"\$\{([^}:]*):(?:([^}]*?):)?([^}:]*)\}")

@@ -15,7 +15,7 @@ from klamm.runtime.clock import SystemClock
 from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.network import TcpNetwork
 from klamm.server.config.addresses import Address
-from klamm.server.config.profiles import DEFAULT_HOST
+from klamm.server.config.sources.profiles import DEFAULT_HOST
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -31,9 +31,9 @@ from klamm.metadata.snapshot_file import decode_snapshot, file_name, find_snapsh
 from klamm.metadata.storage_format import METADATA_PARTITION_DIR, StorageError
 from klamm.server.config.addresses import parse_voters
 from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.config.local_cluster import AUTO_JOIN, CONTROLLER_ID_FIRST
-from klamm.server.config.profiles import CONTROLLER
-from klamm.server.config.properties import Property, escape_value
+from klamm.server.config.sources.local_cluster import AUTO_JOIN, CONTROLLER_ID_FIRST
+from klamm.server.config.sources.profiles import CONTROLLER
+from klamm.server.config.sources.properties import Property, escape_value
 from klamm.server.formatting import format_directories, parse_initial_controllers
 from klamm.system import real_time
 from klamm.system.paths import absolute

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.control.seeding import Seed
 from klamm.control.topics import NewTopic
-from klamm.server.config.environment import CREATE_TOPICS
+from klamm.server.config.sources.environment import CREATE_TOPICS
 
 if TYPE_CHECKING:
     from klamm.launch.spec import ClusterSpec

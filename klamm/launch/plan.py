@@ -23,9 +23,9 @@ from klamm.metadata.storage_format import StorageError
 from klamm.runtime.entropy import SystemEntropy
 from klamm.server.config.addresses import Address
 from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.config.environment import CREATE_TOPICS, cluster_id_from, settings_from, with_file_contents
-from klamm.server.config.profiles import DEFAULT_HOST, DEFAULT_PORT
-from klamm.server.config.properties import Property
+from klamm.server.config.sources.environment import CREATE_TOPICS, cluster_id_from, settings_from, with_file_contents
+from klamm.server.config.sources.profiles import DEFAULT_HOST, DEFAULT_PORT
+from klamm.server.config.sources.properties import Property
 from klamm.server.config.values import ConfigError, Paths
 from klamm.tuples import NamedTuple
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from klamm.launch.directories import ClusterDirectory
     from klamm.launch.ports import Ports
     from klamm.presets.preset import Preset
-    from klamm.server.config.local_cluster import LocalNode
+    from klamm.server.config.sources.local_cluster import LocalNode
 
 log = logging.getLogger(__name__)
 
@@ -218,7 +218,7 @@ def _plan_single(spec: ClusterSpec, node: NodePlan, held: Ports | None) -> Clust
 def _plan_several(spec: ClusterSpec, common: NodePlan, ports: Ports, placed: Sequence[LocalNode]) -> ClusterPlan:
     from klamm.launch.directories import ClusterDirectory, NewNode
     from klamm.launch.services import plan_services
-    from klamm.server.config.local_cluster import node_ids, refuse_reserved
+    from klamm.server.config.sources.local_cluster import node_ids, refuse_reserved
 
     refuse_reserved(_texts(common.properties or (), common.environ, common.overrides))
     ids = node_ids(spec.brokers or 1, spec.controllers)
@@ -271,7 +271,7 @@ def _place_nodes(
     metadata, and the others skip these.
     """
     from klamm.launch.ports import is_free
-    from klamm.server.config.local_cluster import CLIENTS, LocalNode
+    from klamm.server.config.sources.local_cluster import CLIENTS, LocalNode
 
     host, first = spec.host or DEFAULT_HOST, DEFAULT_PORT if spec.port is None else spec.port
     fixed = {node_id: port for node_id in controllers if directory and (port := directory.controller_port(node_id))}
@@ -329,7 +329,7 @@ def _initial_voters(spec: ClusterSpec, nodes: Sequence[LocalNode], directory: Cl
 def _plan_member(
     common: NodePlan, node: LocalNode, nodes: Sequence[LocalNode], directory: ClusterDirectory | None
 ) -> NodePlan:
-    from klamm.server.config.local_cluster import AUTO_JOIN, settings_of
+    from klamm.server.config.sources.local_cluster import AUTO_JOIN, settings_of
 
     given = {entry.name: entry for entry in common.properties or ()}
     is_static = not common.initial_voters and (directory is None or not directory.voters.voters)

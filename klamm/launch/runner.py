@@ -14,7 +14,7 @@ from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.log.dirs.meta_properties import InvalidMetaProperties
 from klamm.log.disk.log_dir import LogDirError
 from klamm.metadata.storage_format import StorageError
-from klamm.server.config.profiles import DEFAULT_HOST
+from klamm.server.config.sources.profiles import DEFAULT_HOST
 from klamm.system.collector import collector_paused
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.launch.spec import SERVICE_PORTS, SHARED
 from klamm.server.config.addresses import Address, address_text, parse_voters
-from klamm.server.config.client_listener import advertised_host
+from klamm.server.config.sources.client_listener import advertised_host
 from klamm.server.config.values import ConfigError
 from klamm.tuples import NamedTuple
 

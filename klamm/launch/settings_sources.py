@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from klamm.server.config.environment import settings_from
-from klamm.server.config.properties import PropertiesError, Property, decode, escape_value, parse_properties
+from klamm.server.config.sources.environment import settings_from
+from klamm.server.config.sources.properties import PropertiesError, Property, decode, escape_value, parse_properties
 from klamm.server.config.values import ConfigError
 
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from klamm.server.config.addresses import PORT_MAX, Address, parse_address
-from klamm.server.config.profiles import DEFAULT_HOST, PROFILES, TEST
+from klamm.server.config.sources.profiles import DEFAULT_HOST, PROFILES, TEST
 from klamm.server.config.values import ConfigError
 from klamm.tuples import NamedTuple
 
@@ -98,7 +98,7 @@ class ClusterSpec(NamedTuple):
         """Raises ValueError if an option is invalid or contradicts another. Settings are checked with the plan."""
         _check_types(self)
         if self.brokers is not None:
-            from klamm.server.config.local_cluster import node_ids
+            from klamm.server.config.sources.local_cluster import node_ids
 
             node_ids(self.brokers, self.controllers)
         elif self.controllers or self.restart:

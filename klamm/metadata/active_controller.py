@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, info
-from klamm.kproto.metadata_records import NoOpRecord
+from klamm.kproto.formats.metadata_records import NoOpRecord
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision, Driver, SetTimer
 from klamm.metadata.controller.activation import activate

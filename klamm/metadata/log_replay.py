@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from klamm.kproto import metadata_records as m
 from klamm.kproto import records
 from klamm.kproto.errors import ProtocolError
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.schema import Message
 from klamm.log.disk.disk import Disk
 from klamm.log.partition.partition_log import PartitionLog

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.metadata_records import BeginTransactionRecord, EndTransactionRecord
+from klamm.kproto.formats.metadata_records import BeginTransactionRecord, EndTransactionRecord
 from klamm.kproto.schema import Message
 from klamm.log.disk.log_dir import FileInUse, TryLater
 from klamm.log.log_config import INT64_MAX, LogConfig

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.metadata_records import FeatureLevelRecord
+from klamm.kproto.formats.metadata_records import FeatureLevelRecord
 from klamm.kproto.request import LOOPBACK
 from klamm.kproto.schema import Message
 from klamm.log.disk import checkpoint

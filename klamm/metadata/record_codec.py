@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from klamm.kproto import metadata_records as m
 from klamm.kproto import records
 from klamm.kproto.codec_reader import read_uvarint
 from klamm.kproto.errors import ProtocolError
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.schema import Message
 
 FRAME_VERSION = 1

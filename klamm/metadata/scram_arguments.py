@@ -8,7 +8,7 @@ from __future__ import annotations
 from base64 import b64decode
 from collections.abc import Callable
 
-from klamm.kproto.metadata_records import UserScramCredentialRecord
+from klamm.kproto.formats.metadata_records import UserScramCredentialRecord
 from klamm.metadata.scram_keys import ITERATIONS_MAX, ITERATIONS_MIN, MECHANISMS, keys_of, salted_password
 
 

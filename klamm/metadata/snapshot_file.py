@@ -10,13 +10,13 @@ import re
 from collections.abc import Iterable, Sequence
 
 from klamm.kproto import records
-from klamm.kproto.control_records import (
+from klamm.kproto.errors import ProtocolError
+from klamm.kproto.formats.control_records import (
     KRaftVersionRecord,
     SnapshotFooterRecord,
     SnapshotHeaderRecord,
     VotersRecord,
 )
-from klamm.kproto.errors import ProtocolError
 from klamm.kproto.schema import Message
 from klamm.log.disk.disk import Disk
 from klamm.metadata.raft.log_index import OffsetAndEpoch

@@ -10,7 +10,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from klamm.kproto import records
-from klamm.kproto.control_records import SnapshotHeaderRecord
+from klamm.kproto.formats.control_records import SnapshotHeaderRecord
 from klamm.log.disk.disk import remove_unless_busy
 from klamm.metadata.raft.log_index import OffsetAndEpoch
 from klamm.metadata.snapshot_file import encode_snapshot, file_name, find_snapshots

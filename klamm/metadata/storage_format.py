@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from klamm.kproto.metadata_records import FeatureLevelRecord
+from klamm.kproto.formats.metadata_records import FeatureLevelRecord
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import METADATA_TOPIC_ID, uuid_text
 from klamm.log.dirs.directories import write_identity

@@ -11,7 +11,7 @@ from klamm.kproto.request import ANONYMOUS
 from klamm.presets.certificates import Files, certificates
 from klamm.server.config.addresses import Address, address_text
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
-from klamm.server.config.profiles import CONTROLLER
+from klamm.server.config.sources.profiles import CONTROLLER
 from klamm.server.config.values import ConfigError
 from klamm.server.security.node_secret import jaas_config, only_for_nodes
 from klamm.tuples import NamedTuple

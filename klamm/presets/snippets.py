@@ -8,8 +8,8 @@ from typing import Final
 
 from klamm.presets.certificates import STORE_PASSWORD, Files
 from klamm.presets.preset import MECHANISMS, USER, USERS, Preset
-from klamm.server.config.profiles import DEFAULT_HOST
-from klamm.server.config.properties import escape_for_java
+from klamm.server.config.sources.profiles import DEFAULT_HOST
+from klamm.server.config.sources.properties import escape_for_java
 from klamm.server.security.node_secret import jaas_config
 
 _TOKENS: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler"

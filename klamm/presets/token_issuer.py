@@ -16,7 +16,7 @@ from klamm.http.server import HttpServer
 from klamm.kproto.request import LOOPBACK
 from klamm.presets.secure_folder import refuse_foreign, write_private
 from klamm.server.config.addresses import address_text
-from klamm.server.config.client_listener import advertised_host
+from klamm.server.config.sources.client_listener import advertised_host
 
 if TYPE_CHECKING:
     from klamm.http.message import Request

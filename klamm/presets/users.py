@@ -15,10 +15,10 @@ from klamm.metadata.scram_keys import ITERATIONS_MIN, MECHANISMS, keys_of, salte
 from klamm.presets.preset import SCRAM_MECHANISM, USERS
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
-from klamm.server.config.profiles import DEFAULT_HOST
+from klamm.server.config.sources.profiles import DEFAULT_HOST
 
 if TYPE_CHECKING:
-    from klamm.kproto.metadata_records import UserScramCredentialRecord
+    from klamm.kproto.formats.metadata_records import UserScramCredentialRecord
     from klamm.presets.token_issuer import TokenIssuer
     from klamm.runtime.entropy import Entropy
     from klamm.server.broker import Broker

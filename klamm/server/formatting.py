@@ -17,7 +17,7 @@ from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.runtime import Runtime
 from klamm.server.config.addresses import parse_address
 from klamm.server.config.node_settings import is_standalone
-from klamm.server.config.profiles import CONTROLLER
+from klamm.server.config.sources.profiles import CONTROLLER
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:

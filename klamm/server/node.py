@@ -35,10 +35,10 @@ from klamm.server.broker_services import (
     coordinator_services,
 )
 from klamm.server.config.addresses import address_text
-from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.config_rules import ServerConfigRules
 from klamm.server.config.node_settings import controller_endpoints, is_standalone, metadata_settings, needs_machine_name
 from klamm.server.config.settings import Settings
+from klamm.server.config.sources.client_listener import advertised_host
 from klamm.server.log_directories import LogDirectories
 from klamm.server.lost_data import LostData
 from klamm.server.network.broker_channels import RestartedBrokers

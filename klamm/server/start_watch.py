@@ -37,7 +37,7 @@ class StartWatch:
 def no_leader(config: BrokerConfig, voter_ids: Sequence[int] = ()) -> str:
     """The reason while the quorum has no leader, with the command that may be missing."""
     servers = config.quorum_bootstrap_servers or tuple(config.quorum_voters.values())
-    # Port 0 means this node, see profiles.py.
+    # Port 0 means this node, see sources/profiles.py.
     addresses = ", ".join(f"{server.host}:{server.port}" for server in servers if server.port)
     text = "no leader of the metadata quorum is known" + (f" at {addresses}" if addresses else "")
     if len(voter_ids) > 1:

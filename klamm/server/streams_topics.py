@@ -7,8 +7,8 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from klamm.kproto import errors
+from klamm.kproto.formats.streams_group_records import TopicInfo
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
-from klamm.kproto.streams_group_records import TopicInfo
 
 if TYPE_CHECKING:
     from klamm.kproto.schema import Message

@@ -22,7 +22,7 @@ from klamm.control.errors import ControlError as ControlError
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.launch.spec import ClusterSpec, setting_texts
-from klamm.server.config.profiles import TEST
+from klamm.server.config.sources.profiles import TEST
 from klamm.system import real_time
 from klamm.system.calls import SYSTEM
 from klamm.testing import fake_files

@@ -20,7 +20,7 @@ from klamm.launch.runner import NodeEnded, NodeRunner, Runner, error_text
 from klamm.metadata.features import KRAFT_VERSION
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.running_clock import RunningClock
-from klamm.server.config.profiles import DEFAULT_HOST
+from klamm.server.config.sources.profiles import DEFAULT_HOST
 from klamm.server.network.event_loop import new_event_loop
 from klamm.system.shared_process import sharing_process
 from klamm.testing.logs import THREAD_NAME, separate_log

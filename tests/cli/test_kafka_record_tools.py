@@ -13,7 +13,7 @@ import pytest
 from compat.features.commands.in_process import klamm
 from compat.harness.waiting import wait_until
 from klamm.client.consumer import assign_ranges
-from klamm.kproto.murmur2 import murmur2
+from klamm.client.murmur2 import murmur2
 from klamm.testing import Cluster
 
 ROOT = Path(__file__).parents[2]

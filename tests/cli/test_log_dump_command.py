@@ -13,7 +13,7 @@ import pytest
 
 from klamm.cli.main import main
 from klamm.kproto import records
-from klamm.kproto.group_records import OffsetCommitKey, OffsetCommitValue
+from klamm.kproto.formats.group_records import OffsetCommitKey, OffsetCommitValue
 from klamm.kproto.records import Record
 
 TIME = 1_700_000_000_000

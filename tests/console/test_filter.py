@@ -10,10 +10,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from klamm.console.deserializers import Decoders, ShownRecord
 from klamm.console.errors import ConsoleError
-from klamm.console.export import csv_cell, writer
-from klamm.console.record_filter import parse_filter
+from klamm.console.records.deserializers import Decoders, ShownRecord
+from klamm.console.records.export import csv_cell, writer
+from klamm.console.records.record_filter import parse_filter
 from klamm.kproto.records import Record
 from klamm.runtime.steps import do_at_once
 from klamm.schemas.json_text import read_json

@@ -30,12 +30,12 @@ from compat.harness.waiting import wait_until
 from klamm.client import quotas, topics
 from klamm.client.blocking import Client
 from klamm.kproto.errors import MEMBER_ID_REQUIRED, OUT_OF_ORDER_SEQUENCE_NUMBER, KafkaError
+from klamm.kproto.formats.metadata_records import RegisterBrokerRecord
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.kproto.messages.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
-from klamm.kproto.metadata_records import RegisterBrokerRecord
 from klamm.kproto.records import Record, build_batch
 from klamm.log.state_machine import Decision
 from klamm.runtime.steps import waited

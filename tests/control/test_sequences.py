@@ -91,7 +91,7 @@ def test_a_first_batch_that_was_overtaken_is_not_acknowledged(cluster, world):
 
 
 @pytest.mark.parametrize(
-    ("control", "step"), [("reset", "sequences.carry_over"), ("restore", "remedies.continue_metadata")]
+    ("control", "step"), [("reset", "sequences.carry_over"), ("restore", "restore_fixups.continue_metadata")]
 )
 def test_a_control_that_times_out_half_way_still_carries_them_over(cluster, world, control, step, monkeypatch):
     world.create_topic()

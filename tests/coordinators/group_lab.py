@@ -12,15 +12,15 @@ from klamm.coordinators.groups.group_shard import GroupShard
 from klamm.coordinators.groups.offsets.group_offsets import OffsetReader, fetched
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, decode_record
 from klamm.kproto import errors
-from klamm.kproto.consumer_protocol import ConsumerProtocolSubscription
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.consumer_protocol import ConsumerProtocolSubscription
+from klamm.kproto.formats.metadata_records import RemoveTopicRecord, TopicRecord
 from klamm.kproto.messages.heartbeat import HeartbeatRequest
 from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from klamm.kproto.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
 from klamm.kproto.messages.sync_group import SyncGroupRequest, SyncGroupResponse
-from klamm.kproto.metadata_records import RemoveTopicRecord, TopicRecord
 from klamm.kproto.records import batches, iter_records, place
 from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import ZERO_UUID

@@ -10,9 +10,9 @@ from klamm.coordinators.shares.share_settings import share_settings
 from klamm.coordinators.shares.share_shard import Read
 from klamm.coordinators.shares.share_state import SHARE_RECORD_TYPES, Progress, SharePartitionKey
 from klamm.coordinators.shares.state_batches import StateBatch
-from klamm.kproto.metadata_records import PartitionRecord, RemoveTopicRecord, TopicRecord
+from klamm.kproto.formats.metadata_records import PartitionRecord, RemoveTopicRecord, TopicRecord
+from klamm.kproto.formats.share_state_records import ShareSnapshotKey
 from klamm.kproto.records import batches, iter_records
-from klamm.kproto.share_state_records import ShareSnapshotKey
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.runtime import Runtime
 from klamm.server.config.broker_config import BrokerConfig

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from klamm.kproto import errors
-from klamm.kproto.group_records import GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue
+from klamm.kproto.formats.group_records import GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue
 from tests.coordinators.group_lab import SETTINGS, GroupLab, subscription
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from klamm.kproto import errors
-from klamm.kproto.consumer_protocol import ConsumerProtocolSubscription
+from klamm.kproto.formats.consumer_protocol import ConsumerProtocolSubscription
 from tests.coordinators.group_lab import GroupLab, Member, result, subscription
 
 

@@ -4,7 +4,7 @@ import subprocess
 import sys
 
 from klamm.coordinators.groups.group_records import GROUP_RECORD_TYPES
-from klamm.kproto import group_records, share_group_records, streams_group_records
+from klamm.kproto.formats import group_records, share_group_records, streams_group_records
 
 CLASSIC_GROUP = """
 import sys

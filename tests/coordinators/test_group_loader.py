@@ -10,7 +10,7 @@ from klamm.coordinators.groups.group_records import offset_record
 from klamm.coordinators.groups.offsets.group_offsets import OffsetReader
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import errors
-from klamm.kproto.group_records import LegacyOffsetCommitKey, LegacyOffsetCommitValue, OffsetCommitValue
+from klamm.kproto.formats.group_records import LegacyOffsetCommitKey, LegacyOffsetCommitValue, OffsetCommitValue
 from klamm.kproto.records import Record, build_batch
 from tests.coordinators.group_lab import SETTINGS, GroupLab, result
 
@@ -122,7 +122,7 @@ async def test_a_log_with_deleted_records_and_legacy_offsets() -> None:
 
 
 async def test_transaction_markers_end_pending_offsets() -> None:
-    from klamm.kproto.group_records import OffsetCommitKey, OffsetCommitValue
+    from klamm.kproto.formats.group_records import OffsetCommitKey, OffsetCommitValue
     from klamm.kproto.records import control_key
 
     lab = GroupLab()

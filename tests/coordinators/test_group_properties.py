@@ -18,7 +18,7 @@ from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.coordinators.runtime.loading import load
 from klamm.coordinators.runtime.shard import ShardSettings
 from klamm.kproto import errors
-from klamm.kproto.group_records import GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue
+from klamm.kproto.formats.group_records import GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
 from tests.coordinators.group_lab import SETTINGS, GroupLab, Member, subscription

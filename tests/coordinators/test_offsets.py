@@ -9,7 +9,7 @@ import pytest
 from klamm.coordinators.groups.offsets.offset_table import OffsetTable
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, EndTransaction, Producer
 from klamm.kproto import errors
-from klamm.kproto.group_records import OffsetCommitKey, OffsetCommitValue
+from klamm.kproto.formats.group_records import OffsetCommitKey, OffsetCommitValue
 from tests.coordinators.group_lab import SETTINGS, GroupLab, subscription
 
 HOUR_MS = 3600000

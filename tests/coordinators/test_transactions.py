@@ -10,7 +10,7 @@ from klamm.coordinators.transactions.transaction import ProducerEpoch
 from klamm.coordinators.transactions.transaction_coordinator import MARKER_WAIT_MS
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.metadata_records import FeatureLevelRecord
+from klamm.kproto.formats.metadata_records import FeatureLevelRecord
 from tests.coordinators.group_lab import result
 from tests.coordinators.transaction_lab import TransactionLab
 

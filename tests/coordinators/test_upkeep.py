@@ -8,7 +8,7 @@ import pytest
 
 from klamm.coordinators.runtime.chunked_append import STEPS
 from klamm.kproto import errors
-from klamm.kproto.group_records import OffsetCommitKey
+from klamm.kproto.formats.group_records import OffsetCommitKey
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from tests.coordinators.group_lab import SETTINGS, GroupLab, result
 

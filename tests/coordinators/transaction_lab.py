@@ -14,8 +14,8 @@ from klamm.coordinators.transactions.transaction_coordinator import (
 from klamm.coordinators.transactions.transaction_settings import TransactionSettings
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.metadata_records import FeatureLevelRecord, PartitionRecord, RemoveTopicRecord, TopicRecord
 from klamm.kproto.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
-from klamm.kproto.metadata_records import FeatureLevelRecord, PartitionRecord, RemoveTopicRecord, TopicRecord
 from klamm.kproto.records import batches, iter_records
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.reply import Reply

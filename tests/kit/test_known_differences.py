@@ -10,7 +10,7 @@ from compat.kit.differential.run import Step
 from compat.kit.differential.texts import TextCard
 from compat.kit.pages import DOCS, anchor
 from klamm.proxy.normalize import Names
-from klamm.server.config.profiles import PROFILES, TEST
+from klamm.server.config.sources.profiles import PROFILES, TEST
 
 
 def marked(code):

@@ -17,6 +17,7 @@ from klamm.kproto import codec
 from klamm.kproto.catalog import message_class, message_names
 from klamm.kproto.codec import UnsupportedField, encode_struct
 from klamm.kproto.errors import ProtocolError
+from klamm.kproto.formats.metadata_records import ClientQuotaRecord, RegisterBrokerRecord
 from klamm.kproto.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
@@ -25,7 +26,6 @@ from klamm.kproto.messages.heartbeat import HeartbeatRequest
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest
-from klamm.kproto.metadata_records import ClientQuotaRecord, RegisterBrokerRecord
 from klamm.kproto.schema import MISSING, Field, Message, Struct
 
 VECTORS = Path(__file__).parents[1] / "data" / "vectors"

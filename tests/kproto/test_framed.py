@@ -11,15 +11,15 @@ from typing import Any
 import pytest
 
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, RecordTypes, decode_record, record_types
-from klamm.kproto import (
+from klamm.kproto.catalog import message_class
+from klamm.kproto.errors import ProtocolError
+from klamm.kproto.formats import (
     group_records,
     share_group_records,
     share_state_records,
     streams_group_records,
     transaction_records,
 )
-from klamm.kproto.catalog import message_class
-from klamm.kproto.errors import ProtocolError
 from klamm.kproto.json_form import from_json
 from klamm.kproto.schema import Message
 from klamm.metadata import record_codec
@@ -60,7 +60,7 @@ def test_metadata_records(line: dict[str, Any]) -> None:
     """Records of __remote_log_metadata have the same prefix, and their own types."""
     record = message(line)
     assert record_codec.encode_record(record, line["version"]).hex() == line["hex"]
-    if type(record).__module__ == "klamm.kproto.metadata_records":
+    if type(record).__module__ == "klamm.kproto.formats.metadata_records":
         assert record_codec.decode_record(bytes.fromhex(line["hex"])) == (record, line["version"])
 
 

@@ -11,19 +11,19 @@ from typing import Any
 import pytest
 
 from klamm.kproto import catalog, record_decoders
-from klamm.kproto.consumer_protocol import ConsumerProtocolSubscription
-from klamm.kproto.control_records import EndTxnMarker, LeaderChangeMessage
-from klamm.kproto.group_records import GroupMetadataKey, GroupMetadataValue
+from klamm.kproto.formats.consumer_protocol import ConsumerProtocolSubscription
+from klamm.kproto.formats.control_records import EndTxnMarker, LeaderChangeMessage
+from klamm.kproto.formats.group_records import GroupMetadataKey, GroupMetadataValue
 from klamm.kproto.record_decoders import DECODER_NAMES, decode_control, decoder_of_topic, record_decoder, type_name
 from klamm.kproto.records import CONTROL_COMMIT, CONTROL_LEADER_CHANGE, Record, control_key
 
 VECTORS = Path(__file__).parents[1] / "data" / "vectors"
 COORDINATORS = {
-    "offsets": ("group_records", "share_group_records", "streams_group_records"),
-    "transaction-log": ("transaction_records",),
-    "share-group-state": ("share_state_records",),
+    "offsets": ("formats.group_records", "formats.share_group_records", "formats.streams_group_records"),
+    "transaction-log": ("formats.transaction_records",),
+    "share-group-state": ("formats.share_state_records",),
 }
-FRAMED = {"cluster-metadata": "metadata_records", "remote-log-metadata": "remote_log_records"}
+FRAMED = {"cluster-metadata": "formats.metadata_records", "remote-log-metadata": "formats.remote_log_records"}
 
 
 def vectors(name: str) -> list[dict[str, Any]]:
@@ -69,7 +69,7 @@ def test_framed_records(decoder: str) -> None:
 
 
 def test_type_names_are_kafkas() -> None:
-    names = {type_name(catalog.message_class(name)) for name in catalog.names_in("metadata_records")}
+    names = {type_name(catalog.message_class(name)) for name in catalog.names_in("formats.metadata_records")}
     assert {"REGISTER_BROKER_RECORD", "NO_OP_RECORD", "CLEAR_ELR_RECORD", "ZK_MIGRATION_STATE_RECORD"} <= names
 
 

@@ -6,7 +6,7 @@ import struct
 from pathlib import Path
 
 from klamm.kproto import records
-from klamm.kproto.metadata_records import ConfigRecord, FeatureLevelRecord, PartitionRecord, TopicRecord
+from klamm.kproto.formats.metadata_records import ConfigRecord, FeatureLevelRecord, PartitionRecord, TopicRecord
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.uuids import METADATA_TOPIC_ID
 from klamm.log.dirs import meta_properties

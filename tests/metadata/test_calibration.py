@@ -12,8 +12,9 @@ from typing import Any
 
 import pytest
 
-from klamm.kproto import control_records, records
+from klamm.kproto import records
 from klamm.kproto.catalog import message_class
+from klamm.kproto.formats import control_records
 from klamm.kproto.json_form import from_json, to_json
 from klamm.kproto.messages.allocate_producer_ids import AllocateProducerIdsRequest
 from klamm.kproto.uuids import uuid_bytes

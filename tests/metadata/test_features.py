@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from klamm.kproto import metadata_records as m
+from klamm.kproto.formats import metadata_records as m
 from klamm.metadata import features
 from klamm.metadata.record_codec import TYPES, record_version
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from klamm.kproto.errors import ProtocolError
-from klamm.kproto.metadata_records import (
+from klamm.kproto.formats.metadata_records import (
     BeginTransactionRecord,
     EndTransactionRecord,
     FeatureLevelRecord,

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from klamm.kproto import metadata_records as m
 from klamm.kproto import records
-from klamm.kproto.control_records import KRaftVersionRecord
 from klamm.kproto.errors import ProtocolError
+from klamm.kproto.formats import metadata_records as m
+from klamm.kproto.formats.control_records import KRaftVersionRecord
 from klamm.kproto.schema import Message
 from klamm.metadata.log_replay import LogReplay
 from klamm.metadata.raft.history import QuorumHistory, quorum_records

@@ -9,16 +9,16 @@ import pytest
 
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.kproto.messages.broker_heartbeat import BrokerHeartbeatRequest
-from klamm.kproto.messages.broker_registration import BrokerRegistrationRequest
-from klamm.kproto.messages.describe_quorum import DescribeQuorumRequest
-from klamm.kproto.metadata_records import (
+from klamm.kproto.formats.metadata_records import (
     BrokerRegistrationChangeRecord,
     FeatureLevelRecord,
     NoOpRecord,
     PartitionChangeRecord,
     RegisterBrokerRecord,
 )
+from klamm.kproto.messages.broker_heartbeat import BrokerHeartbeatRequest
+from klamm.kproto.messages.broker_registration import BrokerRegistrationRequest
+from klamm.kproto.messages.describe_quorum import DescribeQuorumRequest
 from klamm.log.disk.log_dir import TooManyOpenFiles
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.metadata.features import SUPPORTED

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from klamm.kproto import metadata_records as m
 from klamm.kproto.errors import ProtocolError
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.schema import Message
 from klamm.metadata.record_codec import TYPES, decode_record, encode_record, record_version
 

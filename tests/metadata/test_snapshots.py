@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from klamm.kproto import metadata_records as m
 from klamm.kproto import records
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.schema import Message
 from klamm.log.partition.log_reader import LogReader
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage

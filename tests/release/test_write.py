@@ -220,9 +220,9 @@ def test_records_errors_and_levels(written: Any) -> None:
     assert left == [
         "set PAUSED in _MESSAGES of klamm/kproto/errors.py to 'Paused.'",
         "support metadata.version 34, and then raise METADATA_VERSION_LATEST in klamm/metadata/features.py",
-        "describe PauseRecord in metadata_records.py",
+        "describe PauseRecord in formats/metadata_records.py",
     ]
-    assert read("kproto/metadata_records.py").endswith(
+    assert read("kproto/formats/metadata_records.py").endswith(
         'class PauseRecord(Message, key=30, versions="0", flexible="0+"):\n    controller_id: int32\n'
     )
     assert "CONTROLLER_ID_NOT_REGISTERED: Final = 136\nPAUSED: Final = 137\n" in read("kproto/errors.py")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from klamm.kproto.metadata_records import RegisterBrokerRecord
+from klamm.kproto.formats.metadata_records import RegisterBrokerRecord
 from klamm.metadata.image.cluster import ClusterImage
 from klamm.metadata.image.image import EMPTY, MetadataDelta
 from klamm.server.topic_listing import controller_for_clients

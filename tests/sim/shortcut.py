@@ -34,8 +34,8 @@ if _MODULE := os.environ.get("KLAMM_SANITIZED_MODULE"):  # before klamm looks fo
 from compat.harness.counts import at_least_one
 from klamm import native
 from klamm.kproto import errors, records
-from klamm.kproto import metadata_records as m
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.log.disk.disk import RealDisk

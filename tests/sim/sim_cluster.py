@@ -21,7 +21,7 @@ from klamm.runtime.clock import Clock
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import IoThread
 from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.config.profiles import TEST
+from klamm.server.config.sources.profiles import TEST
 from klamm.server.formatting import format_directories
 from klamm.server.node import Node
 from tests.sim.sim_disk import SimDisk, SimIo

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from klamm.kproto import errors
-from klamm.kproto.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.heartbeat import HeartbeatRequest
 from klamm.kproto.messages.join_group import JoinGroupRequest

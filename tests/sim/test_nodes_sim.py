@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from klamm.kproto.metadata_records import ConfigRecord
+from klamm.kproto.formats.metadata_records import ConfigRecord
 from klamm.kproto.schema import Message
 from klamm.metadata import snapshots
 from klamm.metadata.image.image import MetadataImage

@@ -9,7 +9,7 @@ import pytest
 
 from klamm import native
 from klamm.kproto import errors, records
-from klamm.kproto import metadata_records as m
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.log.disk.memory_disk import MemoryFile

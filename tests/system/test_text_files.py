@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from klamm.server.config.properties import decode
+from klamm.server.config.sources.properties import decode
 from klamm.system.text_files import EncodingError, decode_text
 
 TEXT = "# für Köln\nnum.partitions=3\n"

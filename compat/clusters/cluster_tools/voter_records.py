@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import cast
 
 from klamm.kproto import records
-from klamm.kproto.control_records import KRaftVersionRecord, LeaderChangeMessage, VotersRecord
+from klamm.kproto.formats.control_records import KRaftVersionRecord, LeaderChangeMessage, VotersRecord
 
 _LOG = "__cluster_metadata-0"
 

@@ -18,13 +18,7 @@ from compat.harness.providers import PlainKlamm, klamm_defaults
 from compat.harness.targets import CLUSTER_ID, KafkaTarget, Target
 from compat.kit.differential.run import Run
 from klamm.kproto import records
-from klamm.kproto.json_form import to_json
-from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest
-from klamm.kproto.messages.create_partitions import CreatePartitionsRequest
-from klamm.kproto.messages.delete_topics import DeleteTopicsRequest
-from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
-from klamm.kproto.messages.update_features import UpdateFeaturesRequest
-from klamm.kproto.metadata_records import (
+from klamm.kproto.formats.metadata_records import (
     BrokerRegistrationChangeRecord,
     FeatureLevelRecord,
     NoOpRecord,
@@ -34,6 +28,12 @@ from klamm.kproto.metadata_records import (
     RegisterControllerRecord,
     TopicRecord,
 )
+from klamm.kproto.json_form import to_json
+from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest
+from klamm.kproto.messages.create_partitions import CreatePartitionsRequest
+from klamm.kproto.messages.delete_topics import DeleteTopicsRequest
+from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
+from klamm.kproto.messages.update_features import UpdateFeaturesRequest
 from klamm.kproto.schema import Message
 from klamm.metadata.features import METADATA_VERSION, default_levels, metadata_version_of
 from klamm.metadata.record_codec import decode_record

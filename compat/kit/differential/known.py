@@ -488,7 +488,7 @@ KNOWN: Sequence[Known] = (
         "Very large regular expressions",
         "In klamm a regular expression can have 100,000 elements with its repetitions written out, and 200 nested "
         "groups. Larger ones get INVALID_REGULAR_EXPRESSION. Kafka has no limit but its memory and stack.",
-        test="tests/coordinators/consumer/test_patterns.py",
+        test="tests/patterns/test_patterns.py",
         hides="No: klamm refuses more than Kafka.",
     ),
     Known(

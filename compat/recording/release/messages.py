@@ -85,7 +85,7 @@ class _Catalog:
 
         nearest = max(others, key=likeness, default=None)
         is_alone = nearest is None or (message["type"] == "data" and likeness(nearest)[1] < _ALIKE_LETTERS)
-        file = "state_files" if nearest is None or is_alone else self._known[nearest["name"]]
+        file = "formats.state_files" if nearest is None or is_alone else self._known[nearest["name"]]
         table = self._files[file]
         assert isinstance(table, ast.Tuple)
         insert_sorted(self.source, [(ast.literal_eval(row), row) for row in table.elts], name, f'        "{name}",')

@@ -16,7 +16,7 @@ from compat.storage.dump_log.repairing import play
 from compat.storage.dump_log.run import Report, compare_directory
 from klamm.cli.main import main as klamm
 from klamm.kproto import records
-from klamm.kproto.remote_log_records import RemoteLogSegmentMetadataRecord as Segment
+from klamm.kproto.formats.remote_log_records import RemoteLogSegmentMetadataRecord as Segment
 
 pytestmark = pytest.mark.needs("java", "mvn")
 DAMAGED = 8

@@ -12,8 +12,8 @@ from compat.clients.java.tools import Tools
 from compat.clusters.feature_levels.at_release import KafkaAt, KlammAt, story
 from compat.kit.differential.run import Run
 from compat.storage.metadata_tools.shell import image_tree, normal_tree
+from klamm.kproto.formats.metadata_records import ConfigRecord, PartitionRecord, TopicRecord
 from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest
-from klamm.kproto.metadata_records import ConfigRecord, PartitionRecord, TopicRecord
 from klamm.metadata.snapshot_file import decode_snapshot
 
 pytestmark = pytest.mark.needs("java", "javac", "mvn")

@@ -10,7 +10,7 @@ from importlib import import_module
 from typing import Final
 
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, RecordTypes
-from klamm.kproto import group_records as g
+from klamm.kproto.formats import group_records as g
 from klamm.kproto.schema import Message
 from klamm.system.descriptors import importing
 
@@ -57,7 +57,9 @@ class _GroupRecordTypes(Mapping[int, tuple[type[Message], type[Message]]]):
         if record_type not in self._classes:
             name = _NAMES[record_type]
             with importing():
-                module = import_module(f"klamm.kproto.{_MODULES.get(group_type_of(record_type), 'group_records')}")
+                module = import_module(
+                    f"klamm.kproto.formats.{_MODULES.get(group_type_of(record_type), 'group_records')}"
+                )
             self._classes[record_type] = getattr(module, f"{name}Key"), getattr(module, f"{name}Value")
         return self._classes[record_type]
 

@@ -30,8 +30,8 @@ from klamm.coordinators.runtime.changes import Changes
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, EndTransaction, Entry
 from klamm.coordinators.runtime.uncommitted import Uncommitted
 from klamm.kproto import errors
-from klamm.kproto import group_records as g
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats import group_records as g
 from klamm.kproto.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from klamm.kproto.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse

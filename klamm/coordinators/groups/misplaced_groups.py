@@ -16,7 +16,7 @@ from klamm.coordinators.groups.classic.classic_records import group_record
 from klamm.coordinators.groups.group_records import offset_record
 from klamm.coordinators.runtime.coordinator_record import Entry
 from klamm.kproto import errors
-from klamm.kproto.group_records import OffsetCommitValue
+from klamm.kproto.formats.group_records import OffsetCommitValue
 from klamm.log.state_machine import Decision
 from klamm.runtime.reply import Reply
 

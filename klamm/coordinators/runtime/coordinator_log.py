@@ -17,8 +17,8 @@ from klamm.coordinators.runtime.coordinator_record import (
     decode_record,
 )
 from klamm.kproto import errors
-from klamm.kproto.control_records import end_of_transaction
 from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.formats.control_records import end_of_transaction
 from klamm.kproto.records import (
     CONTROL_ABORT,
     CONTROL_COMMIT,

@@ -17,7 +17,12 @@ from klamm.coordinators.shares.share_state import (
 from klamm.coordinators.shares.state_batches import StateBatch, cut, merge
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.share_state_records import ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue
+from klamm.kproto.formats.share_state_records import (
+    ShareSnapshotKey,
+    ShareSnapshotValue,
+    ShareUpdateKey,
+    ShareUpdateValue,
+)
 from klamm.log.state_machine import Decision
 from klamm.tuples import NamedTuple
 

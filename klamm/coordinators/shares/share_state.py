@@ -7,7 +7,12 @@ from typing import Final
 
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, record_types
 from klamm.coordinators.shares.state_batches import StateBatch, cut, merge
-from klamm.kproto.share_state_records import ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue
+from klamm.kproto.formats.share_state_records import (
+    ShareSnapshotKey,
+    ShareSnapshotValue,
+    ShareUpdateKey,
+    ShareUpdateValue,
+)
 from klamm.kproto.uuids import uuid_text
 from klamm.tuples import NamedTuple
 

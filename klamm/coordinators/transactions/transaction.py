@@ -8,8 +8,8 @@ from operator import itemgetter
 from typing import Final
 
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord, record_types
+from klamm.kproto.formats.transaction_records import TransactionLogKey, TransactionLogValue
 from klamm.kproto.request import TopicPartition
-from klamm.kproto.transaction_records import TransactionLogKey, TransactionLogValue
 from klamm.tuples import NamedTuple
 
 TRANSACTION_RECORD_TYPES: Final = record_types([(TransactionLogKey, TransactionLogValue)])

@@ -214,7 +214,7 @@ class TransactionCoordinator:
     def list_transactions(self, request: ListTransactionsRequest) -> Work[ListTransactionsResponse]:
         """ListTransactions, for all partitions that this broker leads. Raises KafkaError for an invalid pattern."""
         with importing():
-            from klamm.coordinators.groups.consumer.topic_pattern import compile_pattern  # large, and seldom needed
+            from klamm.patterns.automaton import compile_pattern  # large, and seldom needed
 
         if self.runtime.is_closed:
             return _not_listed(errors.COORDINATOR_NOT_AVAILABLE)

@@ -16,8 +16,8 @@ from klamm.coordinators.transactions.transaction import ProducerEpoch, State, Tr
 from klamm.coordinators.transactions.transaction_settings import TransactionSettings
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.transaction_records import TransactionLogKey
 from klamm.kproto.request import TopicPartition
-from klamm.kproto.transaction_records import TransactionLogKey
 from klamm.log.state_machine import Decision
 from klamm.runtime.steps import in_parts
 from klamm.tuples import NamedTuple

@@ -7,9 +7,9 @@ from typing import Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.metadata_records import AccessControlEntryRecord, RemoveAccessControlEntryRecord
 from klamm.kproto.messages.create_acls import CreateAclsRequest, CreateAclsResponse
 from klamm.kproto.messages.delete_acls import DeleteAclsRequest, DeleteAclsResponse
-from klamm.kproto.metadata_records import AccessControlEntryRecord, RemoveAccessControlEntryRecord
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision
 from klamm.metadata.features import is_acl_address_range_supported

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.metadata_records import RegisterBrokerRecord
 from klamm.kproto.messages.broker_registration import BrokerRegistrationRequest
-from klamm.kproto.metadata_records import RegisterBrokerRecord
 from klamm.kproto.uuids import uuid_text
 from klamm.metadata.features import METADATA_VERSION
 from klamm.metadata.image.image import MetadataImage

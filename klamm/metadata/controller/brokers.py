@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.metadata_records import BrokerRegistrationChangeRecord, UnregisterBrokerRecord
 from klamm.kproto.messages.broker_heartbeat import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 from klamm.kproto.messages.broker_registration import BrokerRegistrationRequest
-from klamm.kproto.metadata_records import BrokerRegistrationChangeRecord, UnregisterBrokerRecord
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision
 from klamm.metadata.controller.broker_registration import check_registration, registration_record

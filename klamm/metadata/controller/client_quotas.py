@@ -13,8 +13,8 @@ from typing import Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.metadata_records import ClientQuotaRecord
 from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest, AlterClientQuotasResponse
-from klamm.kproto.metadata_records import ClientQuotaRecord
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision
 from klamm.metadata.controller.hash_order import in_hash_order

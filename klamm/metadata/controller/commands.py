@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from klamm.kproto.metadata_records import AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord
+from klamm.kproto.formats.metadata_records import AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision, Driver, SetTimer, bound
 from klamm.runtime.reply import Reply

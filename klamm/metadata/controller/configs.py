@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.metadata_records import ClearElrRecord, ConfigRecord
+from klamm.kproto.formats.metadata_records import ClearElrRecord, ConfigRecord
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision
 from klamm.metadata.controller.config_changes import (

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from klamm.kproto.metadata_records import AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord
+from klamm.kproto.formats.metadata_records import AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord
 from klamm.kproto.schema import Message
 from klamm.metadata.controller.activation import ControllerRegistrations
 from klamm.metadata.controller.broker_sessions import Timers

@@ -12,7 +12,7 @@ from typing import Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.metadata_records import DelegationTokenRecord, RemoveDelegationTokenRecord
+from klamm.kproto.formats.metadata_records import DelegationTokenRecord, RemoveDelegationTokenRecord
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import uuid_text
 from klamm.log.state_machine import Decision

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from klamm.kproto import errors
-from klamm.kproto.metadata_records import BrokerRegistrationChangeRecord
+from klamm.kproto.formats.metadata_records import BrokerRegistrationChangeRecord
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision
 from klamm.metadata.controller.leadership import Leadership

@@ -11,8 +11,8 @@ from typing import Final, Protocol
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.metadata_records import ConfigRecord, FeatureLevelRecord, NoOpRecord
 from klamm.kproto.messages.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
-from klamm.kproto.metadata_records import ConfigRecord, FeatureLevelRecord, NoOpRecord
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision
 from klamm.metadata import features

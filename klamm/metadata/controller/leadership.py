@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
-from klamm.kproto.metadata_records import PartitionChangeRecord
+from klamm.kproto.formats.metadata_records import PartitionChangeRecord
 from klamm.kproto.uuids import LOST_DIR, UNASSIGNED_DIR
 from klamm.log.log_config import is_true
 from klamm.metadata.controller.partition_change import Election, ElectionRules, Target, change_partition

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from enum import Enum
 
-from klamm.kproto.metadata_records import PartitionChangeRecord
+from klamm.kproto.formats.metadata_records import PartitionChangeRecord
 from klamm.kproto.uuids import UNASSIGNED_DIR
 from klamm.metadata.controller.reassignment import completed
 from klamm.metadata.image.partition import NO_LEADER, NO_LEADER_CHANGE, RECOVERING, PartitionRegistration

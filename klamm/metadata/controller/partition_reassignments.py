@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.metadata_records import PartitionChangeRecord
 from klamm.kproto.messages.alter_partition_reassignments import (
     AlterPartitionReassignmentsRequest,
     AlterPartitionReassignmentsResponse,
@@ -18,12 +19,11 @@ from klamm.kproto.messages.list_partition_reassignments import (
     ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsResponse,
 )
-from klamm.kproto.metadata_records import PartitionChangeRecord
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision
 from klamm.metadata.controller.leadership import Leadership
-from klamm.metadata.controller.manual_assignment import check_manual_assignment, misassigned
 from klamm.metadata.controller.partition_change import Election, Target, change_partition
+from klamm.metadata.controller.placement import check_manual_assignment, misassigned
 from klamm.metadata.controller.reassignment import is_reassigning, reassign, replication_factor, revert
 from klamm.metadata.image.image import MetadataImage
 from klamm.metadata.image.partition import PartitionRegistration

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from klamm.kproto.metadata_records import ProducerIdsRecord
+from klamm.kproto.formats.metadata_records import ProducerIdsRecord
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision
 from klamm.metadata.controller.brokers import BrokerControl

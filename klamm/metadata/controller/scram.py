@@ -7,11 +7,11 @@ from typing import Final
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.metadata_records import RemoveUserScramCredentialRecord, UserScramCredentialRecord
 from klamm.kproto.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
     AlterUserScramCredentialsResponse,
 )
-from klamm.kproto.metadata_records import RemoveUserScramCredentialRecord, UserScramCredentialRecord
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision
 from klamm.metadata.image.image import MetadataImage

@@ -12,14 +12,13 @@ from typing import TYPE_CHECKING
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.metadata_records import RemoveTopicRecord, TopicRecord
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
-from klamm.kproto.metadata_records import RemoveTopicRecord, TopicRecord
 from klamm.kproto.schema import Message
 from klamm.log.state_machine import Decision
 from klamm.metadata.controller.config_changes import CHANGES_MAX, SET, Alteration, ConfigRules, Failure
 from klamm.metadata.controller.configs import ConfigControl
-from klamm.metadata.controller.manual_assignment import check_manual_assignment, misassigned
-from klamm.metadata.controller.placement import UsableBroker, place
+from klamm.metadata.controller.placement import UsableBroker, check_manual_assignment, misassigned, place
 from klamm.metadata.controller.topic_names import (
     CLUSTER_METADATA,
     CaseCollisions,

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.kproto.metadata_records import AccessControlEntryRecord
+    from klamm.kproto.formats.metadata_records import AccessControlEntryRecord
 
 UNKNOWN: Final = 0
 ANY: Final = 1

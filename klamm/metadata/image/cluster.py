@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from klamm.kproto.errors import ProtocolError
-from klamm.kproto.metadata_records import (
+from klamm.kproto.formats.metadata_records import (
     BrokerRegistrationChangeRecord,
     RegisterBrokerRecord,
     RegisterControllerRecord,

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from klamm.kproto import metadata_records as m
 from klamm.kproto.errors import ProtocolError
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.schema import Message
 from klamm.metadata.features import ELR_VERSION, METADATA_VERSION, METADATA_VERSION_MIN, is_elr_supported
 from klamm.metadata.image.cluster import (

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from klamm.kproto.metadata_records import PartitionChangeRecord, PartitionRecord
+from klamm.kproto.formats.metadata_records import PartitionChangeRecord, PartitionRecord
 from klamm.kproto.uuids import MIGRATING_DIR
 from klamm.tuples import NamedTuple
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from klamm.kproto import metadata_records as m
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.schema import Message
 from klamm.metadata.features import METADATA_VERSION
 from klamm.metadata.image.image import MetadataImage

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from klamm.kproto.errors import ProtocolError
-from klamm.kproto.metadata_records import (
+from klamm.kproto.formats.metadata_records import (
     ClearElrRecord,
     PartitionChangeRecord,
     PartitionRecord,

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import TypeVar
 
 from klamm.kproto import records
-from klamm.kproto.control_records import KRaftVersionRecord, VotersRecord
+from klamm.kproto.formats.control_records import KRaftVersionRecord, VotersRecord
 from klamm.kproto.schema import Message
 from klamm.metadata.raft.voters import ReplicaKey, VoterSet
 

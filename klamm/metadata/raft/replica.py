@@ -9,8 +9,8 @@ import math
 from typing import TYPE_CHECKING
 
 from klamm.kproto import errors, records
-from klamm.kproto.control_records import KRaftVersionRecord, LeaderChangeMessage
-from klamm.kproto.control_records import Voter as VoterId
+from klamm.kproto.formats.control_records import KRaftVersionRecord, LeaderChangeMessage
+from klamm.kproto.formats.control_records import Voter as VoterId
 from klamm.kproto.schema import Message
 from klamm.metadata.raft.election_state import NO_NODE, ElectionState
 from klamm.metadata.raft.events import DEFAULTS, AppendControl, Became, Commit, NotLeader, Persist, RaftSettings

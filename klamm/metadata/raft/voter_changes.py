@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from klamm.kproto import errors, records
-from klamm.kproto.control_records import KRaftVersionRecord
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.control_records import KRaftVersionRecord
 from klamm.kproto.schema import Message
 from klamm.metadata.features import KRAFT_VERSION
 from klamm.metadata.raft import transitions

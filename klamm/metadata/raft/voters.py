@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, cast
 
-from klamm.kproto.control_records import VotersRecord
+from klamm.kproto.formats.control_records import VotersRecord
 from klamm.kproto.uuids import ZERO, uuid_text
 from klamm.metadata.features import KRAFT_VERSION, SUPPORTED, VersionRange
 from klamm.tuples import NamedTuple

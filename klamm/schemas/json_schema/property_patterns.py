@@ -11,8 +11,8 @@ from functools import lru_cache
 from math import comb
 from typing import Final
 
-from klamm.coordinators.groups.consumer.pattern_classes import PatternError
-from klamm.coordinators.groups.consumer.topic_pattern import TopicPattern, compile_pattern
+from klamm.patterns.automaton import Automaton, compile_pattern
+from klamm.patterns.char_classes import PatternError
 from klamm.runtime.steps import do_at_once
 
 _REPEATED_GROUP: Final = re.compile(r"\)[*+{]")
@@ -40,5 +40,5 @@ def matches(pattern: str, name: str) -> bool:
 
 
 @lru_cache(maxsize=256)
-def _compiled(pattern: str) -> TopicPattern:
+def _compiled(pattern: str) -> Automaton:
     return do_at_once(compile_pattern(f".*(?:{pattern}).*", _SIZE_MAX))

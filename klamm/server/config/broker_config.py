@@ -14,9 +14,8 @@ from functools import cached_property
 from types import MappingProxyType
 from typing import Final, cast
 
-from klamm.server.config import broker_rules, environment, profiles, third_party
+from klamm.server.config import broker_rules, third_party
 from klamm.server.config.addresses import Address, parse_address, parse_voters
-from klamm.server.config.client_listener import listeners_for, with_address
 from klamm.server.config.definitions import BROKER, definitions, unknown
 from klamm.server.config.keys import REQUIRED, ConfigKey, Required, Value
 from klamm.server.config.layers import HIDDEN_BY, Layers, first_with_unit
@@ -29,9 +28,11 @@ from klamm.server.config.listeners import (
     check_listeners,
     resolve_listeners,
 )
-from klamm.server.config.properties import Property
 from klamm.server.config.setting import DEFAULT, DYNAMIC, ENVIRONMENT, OVERRIDE, PROFILE, PROPERTIES, Origin, Setting
-from klamm.server.config.system_properties import not_applied, system_properties
+from klamm.server.config.sources import environment, profiles
+from klamm.server.config.sources.client_listener import listeners_for, with_address
+from klamm.server.config.sources.properties import Property
+from klamm.server.config.sources.system_properties import not_applied, system_properties
 from klamm.server.config.unsupported import refuse_unserved
 from klamm.server.config.values import ConfigError, Paths, parse, split_list
 from klamm.system.paths import absolute
@@ -303,7 +304,7 @@ class _Loading:
         """Add the stores and login modules that the images' variables stand for. Returns their SCRAM users."""
         if not environment.has_image_variables(environ):
             return {}
-        from klamm.server.config.bitnami import image_settings
+        from klamm.server.config.sources.bitnami import image_settings
 
         image = image_settings(environ, self._texts())
         for variable, name, text in image.added:

@@ -14,8 +14,8 @@ from klamm.metadata.node_start import MetadataSettings
 from klamm.metadata.raft.events import RaftSettings
 from klamm.metadata.raft.voters import Voter, VoterEndpoint
 from klamm.metadata.snapshots import SnapshotSettings
-from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listeners import ANY_HOST, SECURITY_PROTOCOLS
+from klamm.server.config.sources.client_listener import advertised_host
 
 if TYPE_CHECKING:
     from klamm.metadata.image.image import MetadataImage
@@ -30,7 +30,7 @@ def is_standalone(config: BrokerConfig) -> bool:
     """
     if "controller" not in config.roles or config.quorum_voters:
         return False
-    # Port 0 means this node, see profiles.py.
+    # Port 0 means this node, see sources/profiles.py.
     own = {0, *(endpoint.port for endpoint in config.listeners.controller)}
     servers = [server for server in config.quorum_bootstrap_servers if server.port]
     # Controllers on several hosts usually have the same port. A single host may be this one under any of its names.
@@ -100,7 +100,7 @@ def metadata_settings(config: BrokerConfig) -> MetadataSettings:
             Voter(voter_id, bytes(16), (VoterEndpoint(listener_name, address.host, address.port),))
             for voter_id, address in sorted(config.quorum_voters.items())
         ),
-        # Port 0 means this node, see profiles.py, so there is no address to contact.
+        # Port 0 means this node, see sources/profiles.py, so there is no address to contact.
         bootstrap_servers=tuple((s.host, s.port) for s in config.quorum_bootstrap_servers if s.port),
         is_broker="broker" in config.roles,
         quorum=RaftSettings(

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.metadata_records import DelegationTokenRecord
 from klamm.kproto.messages.describe_delegation_token import (
     DescribeDelegationTokenRequest,
     DescribeDelegationTokenResponse,
 )
-from klamm.kproto.metadata_records import DelegationTokenRecord
 from klamm.kproto.request import RequestContext
 from klamm.metadata.controller.delegation_tokens import hmac_of
 from klamm.runtime.steps import Pace, Work

@@ -9,11 +9,11 @@ import ipaddress
 
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.formats.state_files import DefaultPrincipalData
 from klamm.kproto.frame import read_request_header
 from klamm.kproto.messages.describe_quorum import DescribeQuorumResponse
 from klamm.kproto.messages.envelope import EnvelopeRequest, EnvelopeResponse
 from klamm.kproto.request import RequestContext
-from klamm.kproto.state_files import DefaultPrincipalData
 from klamm.runtime.steps import Work
 from klamm.server.broker import Broker
 from klamm.server.network.call import Call, counted_header

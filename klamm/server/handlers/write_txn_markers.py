@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Final
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.runtime.coordinator_record import EndTransaction, Producer
 from klamm.kproto import errors
-from klamm.kproto.control_records import end_of_transaction
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.control_records import end_of_transaction
 from klamm.kproto.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from klamm.kproto.request import RequestContext
 from klamm.log.partition import validation

@@ -11,7 +11,7 @@ from typing import Final
 
 from klamm.kproto import apis
 from klamm.kproto.apis import APIS, Api
-from klamm.server.quotas.quota import Quota
+from klamm.server.quotas.throttle import Quota
 from klamm.server.security import api_rules as rules
 from klamm.server.security.access import NO_CHECK, Access, on_cluster, on_configs, on_group, on_topics
 from klamm.server.security.permissions import Operation, ResourceType

@@ -22,8 +22,7 @@ from klamm.server.network.responses import decoded_response, encode_long_respons
 from klamm.server.network.routes import KnownHeader, find_route
 from klamm.server.network.split_requests import completed, handle_in_portions
 from klamm.server.quotas.mutations import add_results
-from klamm.server.quotas.quota import Quota
-from klamm.server.quotas.throttle import Usage
+from klamm.server.quotas.throttle import Quota, Usage
 from klamm.server.security.authorizer import Authorization, handle_allowed
 
 if TYPE_CHECKING:

@@ -10,9 +10,9 @@ from klamm.client.channel import response_class
 from klamm.kproto import apis, errors
 from klamm.kproto.codec import decode_in_steps, encode_in_steps
 from klamm.kproto.errors import KafkaError, ProtocolError, info
+from klamm.kproto.formats.state_files import DefaultPrincipalData
 from klamm.kproto.messages.envelope import EnvelopeRequest, EnvelopeResponse
 from klamm.kproto.messages.header import RequestHeader
-from klamm.kproto.state_files import DefaultPrincipalData
 from klamm.server.network.call import serve_on_controller
 
 if TYPE_CHECKING:

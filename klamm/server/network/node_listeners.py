@@ -15,10 +15,10 @@ from klamm.metadata.image.image import BROKER_RESOURCE
 from klamm.runtime.steps import Scope
 from klamm.runtime.tasks import spawn
 from klamm.server.config.addresses import address_text
-from klamm.server.config.client_listener import advertised_host
 from klamm.server.config.listeners import LISTENERS, PLAINTEXT, PROTOCOL_MAP, SECURITY_PROTOCOLS, parse_listeners
 from klamm.server.config.listeners import Endpoint as ConfiguredEndpoint
 from klamm.server.config.node_settings import has_other_machines, names_a_machine
+from klamm.server.config.sources.client_listener import advertised_host
 from klamm.server.config.values import ConfigError
 from klamm.server.network.address_hint import AddressHint
 from klamm.server.network.auto_advertise import ReachedAddresses, port_mapping_sources

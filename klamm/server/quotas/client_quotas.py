@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.kproto import apis
 from klamm.metadata.image.client_quotas import CLIENT_ID, USER
 from klamm.server.quotas import mutations
-from klamm.server.quotas.quota import Quota
 from klamm.server.quotas.rate import Rate, TokenBucket
+from klamm.server.quotas.throttle import Quota
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:

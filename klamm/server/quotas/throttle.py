@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from enum import Enum, auto
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
@@ -14,9 +15,23 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
     from klamm.metadata.image.topics import TopicsImage
     from klamm.runtime.clock import Clock
-    from klamm.server.quotas.quota import Quota
 
 R = TypeVar("R")
+
+
+class Quota(Enum):
+    """What a request is counted against, besides the time that it takes."""
+
+    PRODUCE = auto()
+    """The bytes of the request."""
+    FETCH = auto()
+    """The bytes of the response."""
+    REQUEST = auto()
+    """Its time alone."""
+    CONTROLLER_MUTATION = auto()
+    """The partitions that it creates or deletes."""
+    EXEMPT = auto()
+    """Nothing: nodes of the cluster are not throttled."""
 
 
 class Usage:

@@ -13,7 +13,7 @@ from klamm.server.security.permissions import Operation
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.kproto.metadata_records import AccessControlEntryRecord
+    from klamm.kproto.formats.metadata_records import AccessControlEntryRecord
     from klamm.server.security.permissions import Resource, ResourceType
 
 ANY_USER: Final = "User:*"

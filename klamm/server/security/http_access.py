@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from klamm.http.message import Handler, Request
     from klamm.http.streamed_body import StreamedBody
-    from klamm.kproto.metadata_records import UserScramCredentialRecord
+    from klamm.kproto.formats.metadata_records import UserScramCredentialRecord
     from klamm.runtime.network import TlsContext
     from klamm.server.broker import Broker
     from klamm.server.http_services import HttpService

@@ -9,7 +9,7 @@ from klamm.kproto.request import ANONYMOUS
 from klamm.kproto.uuids import uuid_text
 from klamm.server.config.authorizer_settings import SUPER_USERS, authorizer_settings
 from klamm.server.config.listeners import SECURITY_PROTOCOLS
-from klamm.server.config.profiles import CONTROLLER
+from klamm.server.config.sources.profiles import CONTROLLER
 from klamm.server.config.values import ConfigError
 
 if TYPE_CHECKING:

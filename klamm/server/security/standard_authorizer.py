@@ -14,7 +14,7 @@ from klamm.server.security.permissions import Operation, Resource, ResourceType
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from klamm.kproto.metadata_records import AccessControlEntryRecord
+    from klamm.kproto.formats.metadata_records import AccessControlEntryRecord
     from klamm.kproto.request import RequestContext
 
 log = logging.getLogger(__name__)

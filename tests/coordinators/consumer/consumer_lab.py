@@ -6,8 +6,8 @@ from typing import Any
 
 from klamm.coordinators.groups.group_coordinator import GroupCoordinator
 from klamm.coordinators.groups.group_settings import GroupSettings
+from klamm.kproto.formats.metadata_records import PartitionRecord, RemoveTopicRecord, TopicRecord
 from klamm.kproto.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
-from klamm.kproto.metadata_records import PartitionRecord, RemoveTopicRecord, TopicRecord
 from klamm.metadata.image.image import EMPTY, MetadataDelta
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime

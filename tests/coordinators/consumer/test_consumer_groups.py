@@ -6,7 +6,7 @@ import pytest
 
 from klamm.coordinators.groups.group_settings import ConsumerSettings
 from klamm.kproto import errors
-from klamm.kproto import group_records as g
+from klamm.kproto.formats import group_records as g
 from tests.coordinators.consumer.consumer_lab import SETTINGS, ConsumerLab
 from tests.coordinators.group_lab import result
 

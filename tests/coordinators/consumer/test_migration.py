@@ -8,7 +8,7 @@ import pytest
 
 from klamm.coordinators.groups.group_settings import ConsumerSettings
 from klamm.kproto import errors
-from klamm.kproto.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
+from klamm.kproto.formats.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from tests.coordinators.consumer.consumer_lab import SETTINGS, ConsumerLab
 from tests.coordinators.group_lab import Member, result, subscription
 

@@ -14,13 +14,13 @@ from klamm.coordinators.groups.assignors.group_spec import GroupSpec, MemberSpec
 from klamm.coordinators.groups.assignors.java_order import member_order
 from klamm.coordinators.groups.assignors.known_assignors import ASSIGNORS
 from klamm.coordinators.groups.assignors.simple_assignor import assign_shares
-from klamm.coordinators.groups.consumer.pattern_classes import PatternError
-from klamm.coordinators.groups.consumer.topic_pattern import compile_pattern
 from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.groups.xxh3 import xxh3_64
-from klamm.kproto.metadata_records import PartitionRecord, RegisterBrokerRecord, TopicRecord
+from klamm.kproto.formats.metadata_records import PartitionRecord, RegisterBrokerRecord, TopicRecord
 from klamm.kproto.uuids import uuid_bytes
 from klamm.metadata.image.image import EMPTY, MetadataDelta
+from klamm.patterns.automaton import compile_pattern
+from klamm.patterns.char_classes import PatternError
 from klamm.runtime.steps import do_at_once
 
 DATA = Path(__file__).parents[2] / "data" / "groups"

@@ -7,10 +7,10 @@ import pytest
 from klamm.coordinators.groups.group_settings import GroupSettings, StreamsSettings
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import errors
-from klamm.kproto import streams_group_records as s
+from klamm.kproto.formats import streams_group_records as s
+from klamm.kproto.formats.metadata_records import TopicRecord
 from klamm.kproto.messages.delete_groups import DeleteGroupsResponse
 from klamm.kproto.messages.streams_group_heartbeat import Endpoint, KeyValue, TaskIds
-from klamm.kproto.metadata_records import TopicRecord
 from tests.coordinators.group_lab import result
 from tests.coordinators.streams.streams_lab import StreamsLab, changelog, part, topology
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from klamm.kproto import errors
-from klamm.kproto import metadata_records as m
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest
 from klamm.metadata.controller.client_quotas import ClientQuotaControl
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage

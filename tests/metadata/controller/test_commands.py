@@ -10,7 +10,7 @@ import pytest
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.kproto.metadata_records import (
+from klamm.kproto.formats.metadata_records import (
     AbortTransactionRecord,
     BeginTransactionRecord,
     EndTransactionRecord,

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from klamm.kproto import errors
-from klamm.kproto import metadata_records as m
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.messages.alter_configs import AlterConfigsRequest
 from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from klamm.metadata.controller.config_changes import APPEND, DELETE, SET, SUBTRACT

@@ -6,8 +6,8 @@ import pytest
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.metadata_records import FeatureLevelRecord, UnregisterControllerRecord
 from klamm.kproto.messages.unregister_controller import UnregisterControllerRequest
-from klamm.kproto.metadata_records import FeatureLevelRecord, UnregisterControllerRecord
 from klamm.metadata.controller.activation import ControllerRegistrations
 from klamm.metadata.image.cluster import ControllerRegistration
 from klamm.metadata.image.difference import difference

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from klamm.kproto import errors
-from klamm.kproto import metadata_records as m
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.messages.assign_replicas_to_dirs import AssignReplicasToDirsRequest
 from klamm.kproto.messages.broker_heartbeat import BrokerHeartbeatRequest
 from klamm.kproto.uuids import UNASSIGNED_DIR

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from klamm.kproto import errors
-from klamm.kproto import metadata_records as m
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.messages.elect_leaders import ElectLeadersRequest
 from klamm.log.state_machine import SetTimer
 from klamm.metadata.controller.elections import ELECTIONS_MAX, ElectionControl, ElectionSettings

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from klamm.kproto import errors
-from klamm.kproto import metadata_records as m
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.messages.update_features import UpdateFeaturesRequest
 from klamm.metadata.controller.feature_levels import SAFE_DOWNGRADE, UNSAFE_DOWNGRADE, UPGRADE, FeatureControl
 from klamm.metadata.features import BOOTSTRAP, ELR_VERSION, SUPPORTED, VersionRange, default_levels

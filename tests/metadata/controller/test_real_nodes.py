@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from klamm.kproto import errors
-from klamm.kproto import metadata_records as m
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.json_form import from_json, to_json
 from klamm.kproto.messages.alter_partition import AlterPartitionRequest
 from klamm.kproto.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from klamm.kproto import errors
-from klamm.kproto import metadata_records as m
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest
 from klamm.kproto.messages.alter_partition import AlterPartitionRequest
 from klamm.kproto.messages.create_partitions import CreatePartitionsRequest

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from klamm.kproto import errors
-from klamm.kproto import metadata_records as m
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.messages.create_partitions import CreatePartitionsRequest
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.uuids import UNASSIGNED_DIR

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from klamm.kproto import metadata_records as m
 from klamm.kproto.errors import ProtocolError
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.schema import Message
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.metadata.record_codec import TYPES

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from klamm.kproto.control_records import VotersRecord
+from klamm.kproto.formats.control_records import VotersRecord
 from klamm.metadata.features import VersionRange
 from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
 

@@ -9,10 +9,10 @@ import pytest
 from klamm.kproto import errors, records
 from klamm.kproto.codec_writer import UnsupportedField
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.metadata_records import NoOpRecord
 from klamm.kproto.messages.fetch import FetchRequest as FetchMessage
 from klamm.kproto.messages.vote import VoteRequest as VoteMessage
 from klamm.kproto.messages.vote import VoteResponse as VoteAnswer
-from klamm.kproto.metadata_records import NoOpRecord
 from klamm.metadata.raft import messages as m
 from klamm.metadata.raft import wire
 from klamm.metadata.raft.log_index import OffsetAndEpoch

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.config.client_listener import advertised_host
-from klamm.server.config.properties import parse_properties
+from klamm.server.config.sources.client_listener import advertised_host
+from klamm.server.config.sources.properties import parse_properties
 
 COMBINED = (
     "process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\n"

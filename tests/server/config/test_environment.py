@@ -5,8 +5,14 @@ from __future__ import annotations
 import pytest
 
 from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.config.environment import Variable, cluster_id_from, log_level_from, setting_name, settings_from
-from klamm.server.config.properties import Property
+from klamm.server.config.sources.environment import (
+    Variable,
+    cluster_id_from,
+    log_level_from,
+    setting_name,
+    settings_from,
+)
+from klamm.server.config.sources.properties import Property
 from klamm.server.config.values import ConfigError
 
 

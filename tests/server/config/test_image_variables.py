@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from klamm.server.config import bitnami, image_variables
 from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.config.environment import with_file_contents
+from klamm.server.config.sources import bitnami, image_variables
+from klamm.server.config.sources.environment import with_file_contents
 from klamm.server.config.values import ConfigError
 from klamm.server.security.sasl.mechanisms import login_modules
 

@@ -6,7 +6,7 @@ import pytest
 
 from klamm.metadata.scram_arguments import parse_credential
 from klamm.server.config.broker_config import BrokerConfig, parse_overrides
-from klamm.server.config.properties import parse_properties
+from klamm.server.config.sources.properties import parse_properties
 from klamm.server.config.unsupported import UnsupportedSettingError
 from klamm.server.config.values import ConfigError
 

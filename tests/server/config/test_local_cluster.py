@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.config.local_cluster import LocalNode, node_ids, refuse_reserved, settings_of
+from klamm.server.config.sources.local_cluster import LocalNode, node_ids, refuse_reserved, settings_of
 from klamm.server.config.values import ConfigError
 
 COMBINED = [LocalNode(number, "127.0.0.1", 9091 + number, 9094 + number) for number in (1, 2, 3)]

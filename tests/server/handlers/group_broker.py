@@ -11,9 +11,9 @@ from klamm.coordinators.groups.group_settings import GroupSettings
 from klamm.coordinators.transactions.transaction_coordinator import CoordinatorDependencies, TransactionCoordinator
 from klamm.coordinators.transactions.transaction_settings import TransactionSettings
 from klamm.kproto import apis
-from klamm.kproto import metadata_records as m
 from klamm.kproto.apis import APIS
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.request import RequestContext
 from klamm.kproto.schema import Message
 from klamm.kproto.uuids import uuid_text

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from klamm.kproto.consumer_protocol import ConsumerProtocolSubscription
+from klamm.kproto.formats.consumer_protocol import ConsumerProtocolSubscription
 from klamm.kproto.messages.heartbeat import HeartbeatRequest
 from klamm.kproto.messages.join_group import JoinGroupRequest
 from klamm.kproto.messages.leave_group import LeaveGroupRequest

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from klamm.kproto import errors
+from klamm.kproto.formats.metadata_records import UserScramCredentialRecord
 from klamm.kproto.messages.describe_user_scram_credentials import DescribeUserScramCredentialsRequest
-from klamm.kproto.metadata_records import UserScramCredentialRecord
 from klamm.metadata.image.image import EMPTY, MetadataDelta
 from klamm.runtime.steps import do_at_once
 from klamm.server.handlers.describe_user_scram_credentials import handle

@@ -9,11 +9,11 @@ import pytest
 
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.state_files import DefaultPrincipalData
 from klamm.kproto.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from klamm.kproto.messages.envelope import EnvelopeRequest
 from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.request import RequestContext
-from klamm.kproto.state_files import DefaultPrincipalData
 from klamm.server.handlers import envelope
 from klamm.server.network.policies import Policies
 from klamm.server.network.request_counts import RequestCounts

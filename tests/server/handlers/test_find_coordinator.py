@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from klamm.kproto import errors
-from klamm.kproto import metadata_records as m
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.runtime.reply import Reply
 from tests.server.handlers.group_broker import GroupBroker, topic_id

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from klamm.kproto import errors
-from klamm.kproto import metadata_records as m
-from klamm.kproto.group_records import OffsetCommitKey, OffsetCommitValue
+from klamm.kproto.formats import metadata_records as m
+from klamm.kproto.formats.group_records import OffsetCommitKey, OffsetCommitValue
 from tests.server.handlers.group_broker import GroupBroker, topic_id
 from tests.server.handlers.group_requests import commit, fetch, fetch_groups
 

@@ -9,8 +9,8 @@ import pytest
 from klamm.client.channel import Channels
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.metadata_records import RegisterBrokerRecord
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
-from klamm.kproto.metadata_records import RegisterBrokerRecord
 from klamm.metadata.image.cluster import Endpoint
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
 from klamm.runtime.clock import SystemClock

@@ -14,7 +14,7 @@ import pytest
 from compat.harness.ports import free_port
 from compat.harness.waiting import eventually
 from klamm.kproto import apis, errors
-from klamm.kproto import metadata_records as m
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.messages.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,

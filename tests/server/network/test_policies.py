@@ -35,8 +35,7 @@ from klamm.server.network.api_table import ROWS, served_apis
 from klamm.server.network.policies import Policies
 from klamm.server.network.routes import find_route
 from klamm.server.node import Node
-from klamm.server.quotas.quota import Quota
-from klamm.server.quotas.throttle import Usage
+from klamm.server.quotas.throttle import Quota, Usage
 from klamm.server.security.permissions import Operation, Resource, ResourceType
 from tests.served_node import started_node
 from tests.server.handlers.test_acls import FILTER, RULE

@@ -12,8 +12,8 @@ from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.request import RequestContext
 from klamm.server.quotas.client_quotas import MetadataQuotas, Windows, limit_of
-from klamm.server.quotas.quota import Quota
 from klamm.server.quotas.rate import TokenBucket
+from klamm.server.quotas.throttle import Quota
 from tests.clock import FakeClock
 from tests.served_node import served_node
 

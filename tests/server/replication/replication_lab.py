@@ -13,7 +13,7 @@ from unittest import mock
 
 from klamm.client.channel import Channels
 from klamm.kproto import apis, errors
-from klamm.kproto import metadata_records as m
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.messages.alter_partition import AlterPartitionRequest, AlterPartitionResponse
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse

@@ -12,9 +12,9 @@ import pytest
 
 from compat.harness.waiting import eventually
 from klamm.kproto import apis, errors
+from klamm.kproto.formats.metadata_records import ConfigRecord
 from klamm.kproto.messages.alter_replica_log_dirs import AlterReplicaLogDirsRequest
 from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest
-from klamm.kproto.metadata_records import ConfigRecord
 from klamm.log.disk import checkpoint
 from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
 from klamm.metadata.node_metadata import MetadataNode

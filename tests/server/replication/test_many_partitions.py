@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from compat.harness.waiting import eventually
-from klamm.kproto import metadata_records as m
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.records import Record, build_batch
 from tests.loop_watchdog import LoopWatchdog
 from tests.server.replication.replication_lab import TOPIC, TOPIC_ID, Lab

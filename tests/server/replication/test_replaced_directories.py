@@ -11,8 +11,8 @@ import pytest
 
 from compat.harness.waiting import eventually
 from klamm.kproto import errors
-from klamm.kproto import metadata_records as m
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.uuids import UNASSIGNED_DIR
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.server.node import Node

@@ -417,7 +417,7 @@ async def test_replicas_are_added_and_removed(lab: Lab) -> None:
 
 
 async def test_a_deleted_topic_stops_replication(lab: Lab) -> None:
-    from klamm.kproto.metadata_records import RemoveTopicRecord
+    from klamm.kproto.formats.metadata_records import RemoveTopicRecord
 
     await lab.start(2)
     lab.create([1, 2])
@@ -533,7 +533,7 @@ async def test_the_response_of_a_follower_names_the_leader(lab: Lab) -> None:
 @pytest.mark.settings("leader.replication.throttled.replicas", of="topic")
 @pytest.mark.settings("leader.replication.throttled.rate", of="broker-quota")
 async def test_throttled_replicas_catch_up_slowly(lab: Lab) -> None:
-    from klamm.kproto.metadata_records import ConfigRecord
+    from klamm.kproto.formats.metadata_records import ConfigRecord
 
     await lab.start(2)
     lab.create([1, 2])
@@ -557,7 +557,7 @@ async def test_throttled_replicas_catch_up_slowly(lab: Lab) -> None:
 @pytest.mark.settings("follower.replication.throttled.replicas", of="topic")
 @pytest.mark.settings("follower.replication.throttled.rate", of="broker-quota")
 async def test_a_throttled_follower_catches_up_slowly(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    from klamm.kproto.metadata_records import ConfigRecord
+    from klamm.kproto.formats.metadata_records import ConfigRecord
 
     rate = "follower.replication.throttled.rate"
     await lab.start(2, replica_fetch_max_bytes="12000")
@@ -590,7 +590,7 @@ async def test_a_throttled_follower_catches_up_slowly(lab: Lab, monkeypatch: pyt
 
 @pytest.mark.settings("num.replica.fetchers")
 async def test_the_number_of_fetchers_changes(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    from klamm.kproto.metadata_records import ConfigRecord
+    from klamm.kproto.formats.metadata_records import ConfigRecord
     from klamm.server.fetching import follower_fetch
 
     fetchers: list[str | None] = []

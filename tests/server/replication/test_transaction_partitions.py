@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from klamm.kproto import errors
-from klamm.kproto import metadata_records as m
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats import metadata_records as m
 from klamm.kproto.messages.add_partitions_to_txn import (
     AddPartitionsToTxnPartitionResult,
     AddPartitionsToTxnRequest,

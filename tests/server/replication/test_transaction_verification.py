@@ -10,7 +10,7 @@ import pytest
 
 from compat.harness.waiting import eventually
 from klamm.kproto import apis, errors, records
-from klamm.kproto.control_records import end_of_transaction
+from klamm.kproto.formats.control_records import end_of_transaction
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.log.partition import validation

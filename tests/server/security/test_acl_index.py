@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from klamm.kproto.metadata_records import AccessControlEntryRecord
+from klamm.kproto.formats.metadata_records import AccessControlEntryRecord
 from klamm.kproto.request import RequestContext
 from klamm.metadata.image.acls import ALL, ALLOW, DENY, LITERAL, PREFIXED
 from klamm.server.security.acl_index import AclIndex

@@ -12,8 +12,8 @@ from klamm.coordinators.runtime.partitioner import partition_for
 from klamm.coordinators.shares.share_state import SharePartitionKey
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.metadata_records import PartitionRecord, TopicRecord
 from klamm.kproto.messages.delete_share_group_state import DeleteShareGroupStateRequest
-from klamm.kproto.metadata_records import PartitionRecord, TopicRecord
 from klamm.metadata.image.image import EMPTY, MetadataDelta
 from klamm.runtime.reply import Reply
 from klamm.server.shares.state_client import ShareStateClient

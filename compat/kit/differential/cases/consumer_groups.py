@@ -11,7 +11,7 @@ from compat.kit.differential.cases.pending_offsets import ADDS, join_transaction
 from compat.kit.differential.cases.transactions import begin, end
 from compat.kit.differential.run import Run, Topic
 from klamm.kproto import errors
-from klamm.kproto.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
+from klamm.kproto.formats.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from klamm.kproto.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from klamm.kproto.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from klamm.kproto.messages.delete_groups import DeleteGroupsRequest

@@ -13,7 +13,7 @@ from typing import Any
 from compat.kit.differential.cases import case
 from compat.kit.differential.cases.groups import MEMBER_ID_REQUIRED, coordinator, join_values, joined, sync_values
 from compat.kit.differential.run import Peer, Run, Show, Topic
-from klamm.kproto.consumer_protocol import ConsumerProtocolSubscription
+from klamm.kproto.formats.consumer_protocol import ConsumerProtocolSubscription
 from klamm.kproto.messages.delete_groups import DeleteGroupsRequest
 from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
 from klamm.kproto.messages.heartbeat import HeartbeatRequest

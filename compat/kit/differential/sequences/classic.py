@@ -9,7 +9,7 @@ from compat.kit.differential.sequences.groups import GroupSequence
 from compat.kit.differential.sequences.sequence import Undecided
 from compat.kit.differential.sequences.sides import LASTING, LONG_MS, Side
 from klamm.kproto import errors
-from klamm.kproto.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
+from klamm.kproto.formats.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from klamm.proxy.normalize import Json
 
 _TIMER_S: Final = 0.3

@@ -18,9 +18,9 @@ from klamm.coordinators.groups.shared_values import shared_set
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.coordinators.runtime.partitioner import java_bucket
 from klamm.kproto import errors
-from klamm.kproto.consumer_protocol import ConsumerProtocolSubscription
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.kproto.group_records import GroupMetadataKey, GroupMetadataValue
+from klamm.kproto.formats.consumer_protocol import ConsumerProtocolSubscription
+from klamm.kproto.formats.group_records import GroupMetadataKey, GroupMetadataValue
 from klamm.kproto.messages.join_group import JoinGroupResponse
 from klamm.runtime.reply import Reply
 

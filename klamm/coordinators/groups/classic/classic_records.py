@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
-from klamm.kproto import group_records as g
+from klamm.kproto.formats import group_records as g
 
 if TYPE_CHECKING:
     from klamm.coordinators.groups.classic.classic_group import ClassicGroup

@@ -12,7 +12,7 @@ from klamm.coordinators.groups.consumer.downgrade import Downgrade
 from klamm.coordinators.groups.consumer.member_removal import MemberRemoval
 from klamm.coordinators.groups.consumer.pattern_refresh import PatternRefresh
 from klamm.coordinators.groups.consumer.upgrade import Upgrade
-from klamm.kproto.group_records import ConsumerGroupMetadataKey
+from klamm.kproto.formats.group_records import ConsumerGroupMetadataKey
 
 if TYPE_CHECKING:
     from klamm.coordinators.groups.epoch_group import EpochGroup

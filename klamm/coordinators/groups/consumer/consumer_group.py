@@ -20,7 +20,7 @@ from klamm.coordinators.groups.group_events import HOLDERS_MAX, Holder
 from klamm.coordinators.groups.shared_values import shared_set
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import errors
-from klamm.kproto import group_records as g
+from klamm.kproto.formats import group_records as g
 
 
 class ConsumerState(Enum):

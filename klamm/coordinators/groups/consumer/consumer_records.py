@@ -9,7 +9,7 @@ from klamm.coordinators.groups.assignors.group_spec import Assignment
 from klamm.coordinators.groups.consumer.consumer_member import ClassicProtocol, ConsumerMember, MemberState, Owned
 from klamm.coordinators.groups.shared_values import shared_set
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
-from klamm.kproto import group_records as g
+from klamm.kproto.formats import group_records as g
 
 _MemberValue = g.ConsumerGroupMemberMetadataValue
 _TargetTopic = g.ConsumerGroupTargetAssignmentMemberValue.TopicPartition

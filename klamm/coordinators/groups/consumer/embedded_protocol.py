@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from klamm.coordinators.groups.consumer.consumer_member import ClassicProtocol
-from klamm.kproto.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from klamm.kproto.errors import ProtocolError
+from klamm.kproto.formats.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 from klamm.metadata.image.topics import TopicsImage
 from klamm.tuples import NamedTuple
 

@@ -10,9 +10,7 @@ from functools import partial
 from klamm.coordinators.groups.consumer import consumer_records as records
 from klamm.coordinators.groups.consumer.consumer_group import ConsumerGroup
 from klamm.coordinators.groups.consumer.consumer_member import ConsumerMember
-from klamm.coordinators.groups.consumer.pattern_classes import PatternError
 from klamm.coordinators.groups.consumer.subscriptions import ResolvedPattern, Subscriptions
-from klamm.coordinators.groups.consumer.topic_pattern import compile_pattern
 from klamm.coordinators.groups.epoch_group import HiddenTopics
 from klamm.coordinators.groups.group import Groups
 from klamm.coordinators.groups.group_settings import ConsumerSettings
@@ -23,6 +21,8 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import RequestContext
 from klamm.log.state_machine import Decision
+from klamm.patterns.automaton import compile_pattern
+from klamm.patterns.char_classes import PatternError
 from klamm.runtime.clock import Clock
 from klamm.runtime.runtime import Runtime
 from klamm.runtime.steps import MS_PER_TURN, Work

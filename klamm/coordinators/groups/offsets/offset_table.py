@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Set
 from typing import TYPE_CHECKING, TypeAlias
 
-from klamm.kproto.group_records import OffsetCommitKey, OffsetCommitValue
+from klamm.kproto.formats.group_records import OffsetCommitKey, OffsetCommitValue
 from klamm.kproto.schema import ZERO_UUID
 from klamm.tuples import NamedTuple
 

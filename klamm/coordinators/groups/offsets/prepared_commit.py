@@ -11,7 +11,7 @@ from typing import Final
 from klamm.coordinators.groups.group_records import offset_record
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import errors
-from klamm.kproto.group_records import OffsetCommitValue
+from klamm.kproto.formats.group_records import OffsetCommitValue
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from klamm.runtime.steps import Work, in_parts
 

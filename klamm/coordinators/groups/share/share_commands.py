@@ -8,7 +8,7 @@ from klamm.coordinators.groups.share.share_description import ShareDescription
 from klamm.coordinators.groups.share.share_group import ShareGroup
 from klamm.coordinators.groups.share.share_heartbeat import ShareHeartbeat
 from klamm.coordinators.groups.share.share_offsets import ShareOffsets
-from klamm.kproto.share_group_records import ShareGroupMetadataKey
+from klamm.kproto.formats.share_group_records import ShareGroupMetadataKey
 
 if TYPE_CHECKING:
     from klamm.coordinators.groups.epoch_group import EpochGroup

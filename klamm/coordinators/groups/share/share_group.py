@@ -22,8 +22,8 @@ from klamm.coordinators.groups.share.share_records import (
 from klamm.coordinators.groups.shared_values import shared_set
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import errors
-from klamm.kproto import share_group_records as s
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats import share_group_records as s
 from klamm.metadata.image.topics import TopicsImage
 
 

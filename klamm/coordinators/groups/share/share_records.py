@@ -11,7 +11,7 @@ from klamm.coordinators.groups.share.share_member import ShareMember
 from klamm.coordinators.groups.share.share_partitions import ByTopic, SharePartitions
 from klamm.coordinators.groups.shared_values import shared_set
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
-from klamm.kproto import share_group_records as s
+from klamm.kproto.formats import share_group_records as s
 from klamm.metadata.image.topics import TopicsImage
 
 _STABLE: Final = 0

@@ -9,7 +9,7 @@ from klamm.coordinators.groups.assignors.java_order import filled_order, string_
 from klamm.coordinators.groups.streams.topology import Subtopology, Topology, sources
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.streams_group_records import TopicInfo
+from klamm.kproto.formats.streams_group_records import TopicInfo
 from klamm.metadata.image.topics import TopicsImage
 from klamm.tuples import NamedTuple
 

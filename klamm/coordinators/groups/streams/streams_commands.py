@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from klamm.coordinators.groups.streams.streams_description import StreamsDescription
 from klamm.coordinators.groups.streams.streams_group import StreamsGroup
 from klamm.coordinators.groups.streams.streams_heartbeat import StreamsHeartbeat
-from klamm.kproto.streams_group_records import StreamsGroupMetadataKey
+from klamm.kproto.formats.streams_group_records import StreamsGroupMetadataKey
 
 if TYPE_CHECKING:
     from klamm.coordinators.groups.epoch_group import EpochGroup

@@ -9,6 +9,7 @@ from klamm.coordinators.groups.epoch_group import Description
 from klamm.coordinators.groups.streams.streams_group import StreamsGroup, TaskOffsets
 from klamm.coordinators.groups.streams.streams_member import StreamsMember
 from klamm.coordinators.groups.streams.tasks import Task, Tasks, TaskSet, by_subtopology
+from klamm.kproto.formats.streams_group_records import TopicInfo as StoredTopic
 from klamm.kproto.messages.streams_group_describe import (
     Assignment,
     Endpoint,
@@ -18,7 +19,6 @@ from klamm.kproto.messages.streams_group_describe import (
     TaskOffset,
     TopicInfo,
 )
-from klamm.kproto.streams_group_records import TopicInfo as StoredTopic
 
 DescribedStreamsGroup: TypeAlias = StreamsGroupDescribeResponse.DescribedGroup
 _Topology = DescribedStreamsGroup.Topology

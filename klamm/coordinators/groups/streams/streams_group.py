@@ -21,7 +21,7 @@ from klamm.coordinators.groups.streams.streams_records import (
 from klamm.coordinators.groups.streams.tasks import NO_TASKS, Task, TaskHolders, Tasks, task_set
 from klamm.coordinators.groups.streams.topology import Topology
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
-from klamm.kproto import streams_group_records as s
+from klamm.kproto.formats import streams_group_records as s
 
 NOT_READY: Final = "NotReady"
 

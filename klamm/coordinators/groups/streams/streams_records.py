@@ -9,7 +9,7 @@ from klamm.coordinators.groups.shared_values import shared_set
 from klamm.coordinators.groups.streams.streams_member import MemberState, StreamsMember
 from klamm.coordinators.groups.streams.tasks import Task, TaskRow, Tasks, TaskSet, by_subtopology, task_set
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
-from klamm.kproto import streams_group_records as s
+from klamm.kproto.formats import streams_group_records as s
 from klamm.tuples import NamedTuple
 
 _CurrentTasks = s.StreamsGroupCurrentMemberAssignmentValue.TaskIds

@@ -10,13 +10,13 @@ from klamm.coordinators.groups.streams.streams_group import StreamsGroup
 from klamm.coordinators.groups.streams.streams_member import StreamsMember
 from klamm.coordinators.groups.streams.tasks import TaskSet, by_subtopology
 from klamm.kproto import errors
+from klamm.kproto.formats.streams_group_records import TopicInfo
 from klamm.kproto.messages.streams_group_heartbeat import (
     Status,
     StreamsGroupHeartbeatRequest,
     StreamsGroupHeartbeatResponse,
     TaskIds,
 )
-from klamm.kproto.streams_group_records import TopicInfo
 from klamm.tuples import NamedTuple
 
 _STALE_TOPOLOGY, _SHUTDOWN, _DELAYED, _MISSING_TAGS = 0, 4, 5, 6

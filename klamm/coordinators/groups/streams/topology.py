@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.formats.streams_group_records import StreamsGroupTopologyValue, TopicConfig, TopicInfo
 from klamm.kproto.messages import streams_group_heartbeat as request
-from klamm.kproto.streams_group_records import StreamsGroupTopologyValue, TopicConfig, TopicInfo
 
 Subtopology = StreamsGroupTopologyValue.Subtopology
 _CopartitionGroup = Subtopology.CopartitionGroup

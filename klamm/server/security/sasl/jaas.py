@@ -13,9 +13,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from klamm.server.config.environment import JAAS_FILE
 from klamm.server.config.listener_settings import JAAS_CONFIG, ListenerSettings
-from klamm.server.config.system_properties import expand
+from klamm.server.config.sources.environment import JAAS_FILE
+from klamm.server.config.sources.system_properties import expand
 from klamm.server.config.values import ConfigError
 from klamm.system.paths import of_file_url
 from klamm.system.text_files import decode_leniently

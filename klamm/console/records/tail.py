@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.offsets import LATEST
 from klamm.client.reading import RecordPace, fetch_marked, open_batch
-from klamm.console.deserializers import Decoders, ShownRecord, marked
+from klamm.console.records.deserializers import Decoders, ShownRecord, marked
 from klamm.console.topics import is_internal
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -15,7 +15,7 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
-    from klamm.console.record_filter import Test
+    from klamm.console.records.record_filter import Test
     from klamm.console.request_observer import RequestObserver
     from klamm.kproto.request import TopicPartition
     from klamm.runtime.steps import Work

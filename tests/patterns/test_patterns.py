@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from klamm.coordinators.groups.consumer.pattern_classes import PatternError
-from klamm.coordinators.groups.consumer.topic_pattern import compile_pattern
 from klamm.kproto import errors
+from klamm.patterns.automaton import compile_pattern
+from klamm.patterns.char_classes import PatternError
 from klamm.runtime.steps import Work, do_at_once
 from tests.coordinators.consumer.consumer_lab import Consumer, ConsumerLab
 from tests.counting import bytecodes

@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any, Final
 
-from klamm.console.deserializers import ShownRecord
 from klamm.console.errors import ConsoleError
+from klamm.console.records.deserializers import ShownRecord
 from klamm.schemas.exact_json import Quantity, decimal_of, write_exact
 
 _TERM: Final = re.compile(

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import Any, Final, TypeAlias
 
-from klamm.coordinators.groups.consumer import pattern_classes as classes
-from klamm.coordinators.groups.consumer.pattern_classes import CharTest, PatternError
 from klamm.kproto import errors
+from klamm.patterns import char_classes as classes
+from klamm.patterns.char_classes import CharTest, PatternError
 from klamm.runtime.steps import Work
 from klamm.tuples import NamedTuple
 

@@ -12,9 +12,9 @@ from collections.abc import Mapping
 from typing import Final
 
 from klamm.metadata.scram_keys import MECHANISMS as SCRAM
-from klamm.server.config.environment import JAAS_FILE, LISTENER_CLIENT_AUTH, file_content, is_for_bitnami
-from klamm.server.config.image_variables import CLIENT_AUTH, CLIENT_AUTH_LEVELS, ImageSettings, add_stores
 from klamm.server.config.listeners import CONTROLLER_NAMES, PROTECTED
+from klamm.server.config.sources.environment import JAAS_FILE, LISTENER_CLIENT_AUTH, file_content, is_for_bitnami
+from klamm.server.config.sources.image_variables import CLIENT_AUTH, CLIENT_AUTH_LEVELS, ImageSettings, add_stores
 from klamm.server.config.values import ConfigError
 
 CONFIG_DIR: Final = "/opt/bitnami/kafka/config"

@@ -5,15 +5,15 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.console import export
-from klamm.console.deserializers import DECODERS, Decoders, ShownRecord
 from klamm.console.errors import ConsoleError
 from klamm.console.event_stream import EventStream, StreamClosedError
 from klamm.console.parameters import Parameters, time_of
-from klamm.console.producing import base64_or_null
-from klamm.console.record_filter import parse_filter
-from klamm.console.record_scan import Query, Scan, read_record
-from klamm.console.tail import Tail
+from klamm.console.records import export
+from klamm.console.records.deserializers import DECODERS, Decoders, ShownRecord
+from klamm.console.records.producing import base64_or_null
+from klamm.console.records.record_filter import parse_filter
+from klamm.console.records.record_scan import Query, Scan, read_record
+from klamm.console.records.tail import Tail
 from klamm.http.message import Response
 from klamm.http.streamed_body import StreamedBody
 from klamm.schemas.exact_json import json_bytes
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from klamm.runtime.steps import Scope, Work
     from klamm.schemas.lookup import Schemas
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("klamm.console.records")  # a released name, which users configure
 
 Json = dict[str, Any]
 

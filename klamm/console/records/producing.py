@@ -11,9 +11,9 @@ from urllib.parse import quote
 from uuid import UUID
 
 from klamm.client.producing import NewRecord, Producer
-from klamm.console.deserializers import NUMBERS, SCHEMA_KINDS
 from klamm.console.errors import ConsoleError
 from klamm.console.parameters import Parameters
+from klamm.console.records.deserializers import NUMBERS, SCHEMA_KINDS
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import Pace
 from klamm.schemas.budget import Budget

@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from klamm.console.deserializers import NUMBERS, SCHEMA_KINDS
 from klamm.console.errors import ConsoleError
+from klamm.console.records.deserializers import NUMBERS, SCHEMA_KINDS
 from klamm.schemas.exact_json import is_json
 from klamm.schemas.record_json import PARTS
 

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from klamm.server.config.definitions import broker_key, listener_base_name
-from klamm.server.config.properties import PropertiesError, decode, unescape_value
+from klamm.server.config.sources.properties import PropertiesError, decode, unescape_value
 from klamm.server.config.values import ConfigError
 from klamm.tuples import NamedTuple
 

@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from klamm.server.config.addresses import address_text
-from klamm.server.config.client_listener import advertised_host
-from klamm.server.config.profiles import CONTROLLER, DEFAULT_HOST
+from klamm.server.config.sources.client_listener import advertised_host
+from klamm.server.config.sources.profiles import CONTROLLER, DEFAULT_HOST
 from klamm.server.config.values import ConfigError
 from klamm.tuples import NamedTuple
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from klamm.coordinators.groups.consumer.pattern_classes import WORD, CharTest
-from klamm.coordinators.groups.consumer.pattern_syntax import (
+from klamm.patterns.char_classes import WORD, CharTest
+from klamm.patterns.syntax import (
     Assertion,
     Budget,
     Chars,
@@ -37,14 +37,14 @@ class _State(NamedTuple):
     condition: str = ""
 
 
-def compile_pattern(text: str, size_max: int = SIZE_MAX) -> Work[TopicPattern]:
+def compile_pattern(text: str, size_max: int = SIZE_MAX) -> Work[Automaton]:
     """Raises PatternError if the expression is invalid, or has more than `size_max` elements."""
     compiler = _Compiler(Budget(size_max))
     start = yield from compiler.compile((yield from parse(text, size_max)), _FINAL)
-    return TopicPattern(compiler.states, start)
+    return Automaton(compiler.states, start)
 
 
-class TopicPattern:
+class Automaton:
     """A compiled expression."""
 
     def __init__(self, states: list[_State], start: int) -> None:

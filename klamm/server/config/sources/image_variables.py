@@ -1,7 +1,7 @@
 """Variables that the start scripts of the Kafka images turn into settings for TLS and SASL.
 
-The images of Apache and Confluent take the names of files in /etc/kafka/secrets; `bitnami.py` has the variables of the
-third. A node without such variables does not import this module.
+The images of Apache and Confluent take the names of files in /etc/kafka/secrets; `sources/bitnami.py` has the variables
+of the third. A node without such variables does not import this module.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ import os
 from collections.abc import Mapping
 from typing import Final
 
-from klamm.server.config.environment import STORE_VARIABLES, Variable, file_content
 from klamm.server.config.listeners import ADVERTISED, CONTROLLER_NAMES, LISTENERS, PROTOCOL_MAP
+from klamm.server.config.sources.environment import STORE_VARIABLES, Variable, file_content
 from klamm.server.config.values import ConfigError, split_list
 
 SECRETS: Final = "/etc/kafka/secrets"
