@@ -24,7 +24,7 @@ URL_VARIABLE: Final = "KLAMM_CONTROL"
 _DEFAULT_URL: Final = f"http://127.0.0.1:{CONTROL_PORT}"
 _CHECK_S: Final = 5.0
 _RESPONSE_S: Final = 35.0
-"""How long after its timeout the response of a control may come."""
+"""The time beyond a control's own timeout for which the command waits for the response."""
 _EPILOG: Final = """\
 controls:
 {controls}
@@ -77,7 +77,8 @@ def run(args: argparse.Namespace) -> int:
         elif url is None:
             url, added = _DEFAULT_URL, added | _guard_default_port(args.name, settings)
         status, result, text = _post(url, settings, args.name, added | arguments)
-        if status == BAD_ARGUMENT and any(name in result["error"] for name in added):  # the port of an earlier release
+        # The server is an earlier release.
+        if status == BAD_ARGUMENT and any(name in result["error"] for name in added):
             status, result, text = _post(url, settings, args.name, arguments)
     except (OSError, ValueError, ControlError) as error:
         return report(error, 2)
@@ -86,7 +87,7 @@ def run(args: argparse.Namespace) -> int:
             report(result["text"])
         if "details" in added.keys() - arguments.keys():
             text = json.dumps({"rejoined_members": result["rejoined_members"]})
-        print(text)  # not encoded again, so that numbers keep their digits
+        print(text)  # printed as received, so that numbers keep their digits
         return 0
     if result.get("saw") is not None:
         print(json.dumps(result["saw"]))
@@ -114,7 +115,7 @@ def _guard_default_port(name: str, settings: Mapping[str, str]) -> dict[str, str
 
 
 def parse_arguments(name: str, words: Sequence[str]) -> dict[str, Any]:
-    """Raises ValueError."""
+    """Parse the words after the control's name, such as `orders partitions=3` or `--timeout 5`. Raises ValueError."""
     arguments: dict[str, Any] = {}
     rest = list(words)
     while rest:
@@ -137,11 +138,14 @@ def parse_arguments(name: str, words: Sequence[str]) -> dict[str, Any]:
 
 
 def _post(url: str, settings: Mapping[str, str], name: str, arguments: Mapping[str, Any]) -> tuple[int, Any, str]:
-    """The status of the response, and its body parsed and as text. Raises ValueError, OSError, ControlError."""
+    """Send the control to the control port. Return the HTTP status, the parsed body and the body's text.
+
+    Raises ValueError, OSError or ControlError.
+    """
     tls = access_from(settings).tls
     if (address := parse_url(url, is_https=False)) is None:
         raise ValueError(f"--url must be such as {_DEFAULT_URL}, not {url!r}")
-    secret = re.match(r"/[\w-]{22}(?=/|$)", address.path)  # of `klamm embed`, whose port has no TLS
+    secret = re.match(r"/[\w-]{22}(?=/|$)", address.path)  # `klamm embed` prints such a path; its port has no TLS
     address = address._replace(
         is_https=address.is_https or (tls is not None and not secret), path=secret[0] if secret else ""
     )

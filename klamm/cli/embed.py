@@ -1,6 +1,6 @@
-"""`klamm embed`: a cluster for the tests of another program. The packages of clients/ only start this command.
+"""`klamm embed`: runs a cluster for the tests of another program. The packages in clients/ start this command.
 
-It runs as `klamm.testing.Cluster` does, with all nodes in one process.
+Like `klamm.testing.Cluster`, it runs all nodes in one process.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _completed(spec: ClusterSpec) -> ClusterSpec:
-    """With the defaults of a test. Raises ValueError."""
+    """Return `spec` with the defaults for tests: data in memory and free ports. Raises ValueError."""
     if spec.restart:
         raise ValueError("restart has no effect here: the control `node` starts a node again")
     has_directory = spec.data_dir or not spec.settings.keys().isdisjoint({"log.dirs", "log.dir"})
@@ -76,7 +76,10 @@ def _completed(spec: ClusterSpec) -> ClusterSpec:
 
 
 def _start(spec: ClusterSpec, running: contextlib.ExitStack) -> dict[str, Any]:
-    """Warnings of the start are printed. Later ones are in the control `report`, for a test that has failed."""
+    """Start the cluster, and return the JSON object to print.
+
+    Only startup warnings go to standard error. Later warnings are available from the `report` control.
+    """
     with collector_paused():
         from klamm.testing.cluster_thread import ClusterThread
 

@@ -1,10 +1,9 @@
-"""Controls: what a test can order or wait for, such as `reset`, `wait`, `fault` and `advance`.
+"""Controls: the operations with which a test changes a cluster or waits for it, such as `reset`, `wait` and `fault`.
 
-Each control exists once, as a coroutine with a row in `table.py`. `Cluster` calls it directly, and `http_api.py` for
-HTTP and `klamm control`. It runs in the event loop that has started the nodes, and reaches them through an
-`ControlCall` (`call.py`): `order.run_on(node, function, ...)` calls a function inside a node, in this process or in a
-child. That function is a `Work`, and gets the node's `NodeContext` (`node_context.py`). Its arguments and its result
-must be plain data.
+A control runs in the event loop that started the nodes, so it keeps working while a node is down. It has two sides:
+- Outside the nodes, a coroutine gets a `ControlCall` (`call.py`), which has the cluster and the deadline.
+- Inside a node, `call.run_on(node, function, ...)` runs a function that gets a `NodeContext` (`node_context.py`). The
+  node can be in a child process, so the function's arguments and result must be picklable.
 
 Begin with `groups.py`, which has both sides of a small control.
 """

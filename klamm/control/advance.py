@@ -1,10 +1,10 @@
-"""The control `advance`: what exists now becomes older, while time keeps running.
+"""The `advance` control: makes all existing state older, while the clocks keep running normally.
 
-No clock moves, and nothing is stored. Timers of groups and share locks become due earlier. For all that is stored with
-a time, brokers get a table of the advances (`LogAges`), also when they start again.
+No clock moves, and nothing is written. Timers of groups and share locks are rescheduled to fire earlier. For stored
+timestamps, each broker gets a table of the advances (`LogAges`), and gets it again after a restart.
 
-One deadline can start the next: the offsets of a group begin to expire when its last session ends. So the span is
-added in steps from deadline to deadline, and after each one the brokers do their periodic work.
+One deadline can start another: for example, a group's offsets begin to expire when its last session times out. So the
+duration is added in steps, from one deadline to the next, and the brokers run their periodic tasks after each step.
 """
 
 from __future__ import annotations
@@ -35,14 +35,14 @@ if TYPE_CHECKING:
 
 _STEP_MIN_MS: Final = 100
 _STEP_MIN_SHARE: Final = 0.05
-"""Of the time that a call has added so far. Close deadlines share a step, which limits the number of steps."""
+"""The minimum step, as a fraction of the time added so far. It merges close deadlines, which limits the step count."""
 
 _Transaction = tuple[str, int]
 """A transactional id, and the start time of its transaction."""
 
 
 class Aged:
-    """What has been added to the age of a cluster."""
+    """Holds the table of all advances of a cluster."""
 
     ages = LogAges()
 
@@ -50,13 +50,13 @@ class Aged:
 async def advance(order: ControlCall, *, by: Milliseconds) -> dict[str, Any]:
     await order.require_all_brokers(includes_stopped=True)
     await order.retry(partial(_check_leaders, order))
-    await _next_millisecond(order)  # brokers notice the connections that clients have just closed
+    await _next_millisecond(order)  # lets brokers notice connections that clients have just closed
     await order.retry(lambda: order.run_on_brokers(sessions.check_known, by))
     begun_ms, members, logs = order.cluster.clock.time_ms(), await _members(order), await positions(order)
     aborted: set[_Transaction] = set()
     added_ms = 0
     try:
-        await _add(order, 0, aborted)  # a pass of the cleaner that is due now starts the retention of tombstones
+        await _add(order, 0, aborted)  # a cleaner pass that is due now starts the tombstones' retention
         await order.run_on_brokers(_age_locks, by)
         while added_ms < by:
             next_ms = min(await order.retry(lambda: order.run_on_brokers(_next_deadline_ms, begun_ms)))
@@ -86,7 +86,7 @@ async def _forget_ages(order: ControlCall) -> None:
 
 
 def remember_ages(order: ControlCall, ages: LogAges) -> None:
-    """Brokers that start from now on get these."""
+    """Store `ages` as the cluster's table of advances, for brokers that start later and for the next reset."""
     cluster = order.cluster
     cluster.singleton(Aged).ages = ages
     if ages.advances.times_ms:
@@ -97,7 +97,7 @@ def remember_ages(order: ControlCall, ages: LogAges) -> None:
 
 
 async def _check_leaders(order: ControlCall) -> None:
-    """The successors of a broker that has just been killed take over within moments, and get its state's age."""
+    """Raise NotYet until other brokers have taken over the partitions and coordinators of the brokers that are down."""
     await order.wait_for_metadata()
     voters = [node for node in order.cluster.nodes.values() if "controller" in node.serving.roles]
     has_quorum = 2 * sum(node.is_ready for node in voters) > len(voters)
@@ -106,7 +106,7 @@ async def _check_leaders(order: ControlCall) -> None:
 
 
 async def _next_millisecond(order: ControlCall) -> int:
-    """Returns a wall time that separates all that has happened from all that will."""
+    """Wait for the wall clock to tick, and return the time before the tick. All later events have later timestamps."""
     clock = order.cluster.clock
     time_ms = clock.time_ms()
 
@@ -124,7 +124,7 @@ async def _members(order: ControlCall) -> dict[MemberKey, bool]:
 
 
 async def _add(order: ControlCall, step_ms: int, aborted: set[_Transaction]) -> None:
-    """One step, with all its effects. Adds the transactions that have timed out to `aborted`."""
+    """Advance by one step and wait for its effects. Add the transactions that timed out to `aborted`."""
     ages = order.cluster.singleton(Aged).ages
     if step_ms:
         await order.retry(lambda: order.run_on_brokers(sessions.check_known, step_ms))  # a coordinator may have moved
@@ -143,7 +143,10 @@ async def _add(order: ControlCall, step_ms: int, aborted: set[_Transaction]) -> 
 def _marks(
     ages: LogAges, epochs: Mapping[PartitionKey, int], leaders: Mapping[PartitionKey, Position], step_ms: int
 ) -> dict[tuple[bytes | None, int], tuple[Mark, ...]]:
-    """The marks with one more for each log. One without a running leader ends where its next leader begins."""
+    """Return the age marks of all partitions, extended by a mark at each log's current end.
+
+    If a partition has no running leader, its mark covers everything up to the end of the current leader epoch.
+    """
     marks: dict[tuple[bytes | None, int], tuple[Mark, ...]] = {}
     for key, epoch in epochs.items():
         leader, before = leaders.get(key), ages.marks.get(key, ())
@@ -178,7 +181,10 @@ def _leader_epochs(inside: NodeContext) -> Work[dict[PartitionKey, int]]:
 
 
 def _next_deadline_ms(inside: NodeContext, begun_ms: int) -> Work[float]:
-    """The time until something happens that starts another deadline. Transactions from after `begun_ms` are ignored."""
+    """Return the time until the next event that starts another deadline, such as a session or transaction timeout.
+
+    Transactions that began after `begun_ms` are ignored.
+    """
     broker = inside.broker
     first_ms = yield from sessions.next_deadline_ms(inside)
     for shard in broker.transactions.runtime.shards if broker.has_transactions else ():
@@ -195,14 +201,17 @@ def _next_deadline_ms(inside: NodeContext, begun_ms: int) -> Work[float]:
 
 
 def _age_locks(inside: NodeContext, by_ms: int) -> Work[None]:
-    """In one step: a member gets the released records at once, and would lose them with the next."""
+    """Age the share locks by the whole duration at once.
+
+    With several steps, a member would acquire the released records immediately and lose them again in the next step.
+    """
     for partition in inside.broker.shares.partitions if inside.broker.has_shares else ():
         partition.age_locks(by_ms)
         yield
 
 
 def _age(inside: NodeContext, ages: LogAges, step_ms: int) -> Work[list[_Transaction]]:
-    """Take over the ages, once. Returns the transactions that have timed out with them."""
+    """Install the table of advances, and return the transactions that have timed out as a result. Safe to repeat."""
     broker = inside.broker
     clock = broker.runtime.kafka_clock
     is_new, clock.advances = clock.advances != ages.advances, ages.advances
@@ -216,7 +225,7 @@ def _age(inside: NodeContext, ages: LogAges, step_ms: int) -> Work[list[_Transac
 
 
 def _resume(inside: NodeContext, ages: LogAges) -> Work[None]:
-    """In a broker that has started again. Sessions and locks have begun anew, as in Kafka."""
+    """Install the table of advances in a restarted broker. As in Kafka, the restart has reset sessions and locks."""
     yield from _age(inside, ages, 0)
     yield from _clean_up(inside.broker)
     yield from _clean_logs(inside)
@@ -230,7 +239,7 @@ def _clean_up(broker: Broker) -> Work[None]:
 
 
 def _expire(inside: NodeContext, aborted: Collection[str]) -> Work[None]:
-    """Remove the state of coordinators whose time is over. Raises NotYet or KafkaError until that is committed."""
+    """Remove the coordinators' expired state. Raises NotYet or KafkaError until the removal is committed."""
     broker = inside.broker
     sessions.check_fired(inside)
     yield from _clean_up(broker)
@@ -242,7 +251,7 @@ def _expire(inside: NodeContext, aborted: Collection[str]) -> Work[None]:
         for name in aborted:
             if name in shard.transactions and shard.transactions[name].is_ending:
                 ending = shard.ending(name)
-                # A partition without a leader gets its marker when it has one.
+                # Do not wait for a partition without a leader: it gets its marker after the next election.
                 if (
                     ending is None
                     or not ending.remaining
@@ -257,13 +266,13 @@ def _expire(inside: NodeContext, aborted: Collection[str]) -> Work[None]:
 def _clean_logs(inside: NodeContext) -> Work[None]:
     """Apply retention, remove expired producers, and wake the cleaner."""
     broker, log_dirs = inside.broker, inside.broker.log_dirs
-    yield log_dirs.rounds_done()  # no round begins while one of its kind is running
+    yield log_dirs.rounds_done()  # a new retention check cannot begin while one is running
     log_dirs.check_retention(broker.kafka_clock.time_ms())
     expire_producers(broker)
     yield log_dirs.rounds_done()
     for key, log in list(log_dirs.logs.items()):
         if log.config.is_compact and log.synced_offset < log.active_segment.base_offset and log_dirs.get(*key) is log:
-            yield log.flush()  # the cleaner leaves segments that are not synced
+            yield log.flush()  # the cleaner skips segments that are not synced
     cleaner_of(broker).wake()
 
 

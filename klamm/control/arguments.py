@@ -15,7 +15,7 @@ from typing import Any, Final, Literal, NewType, get_args, get_origin, get_type_
 from klamm.control.errors import BAD_ARGUMENT, ControlError
 
 Milliseconds = NewType("Milliseconds", int)
-"""An argument that is given as a duration."""
+"""A duration argument. The caller passes seconds, a timedelta or a string such as "90s"."""
 
 _UNITS_MS: Final = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
 _PART: Final = rf"(\d+(?:\.\d+)?) *({'|'.join(_UNITS_MS)}) *"
@@ -24,7 +24,7 @@ _INT_MAX: Final = (1 << 63) - 1
 
 
 def duration_ms(name: str, value: object) -> Milliseconds:
-    """From seconds, a timedelta, or a text such as "90s" or "1h30m". Raises ControlError."""
+    """Convert seconds, a timedelta, or a string such as "90s" or "1h30m" to milliseconds. Raises ControlError."""
     total_ms = math.nan
     if isinstance(value, timedelta):
         total_ms = value / timedelta(milliseconds=1)

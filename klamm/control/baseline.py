@@ -1,4 +1,7 @@
-"""The settings, ACLs, quotas, users, tokens and feature levels after the start, and the way back to them."""
+"""Remembers the cluster's metadata at startup, and restores it during a reset.
+
+This covers settings, ACLs, quotas, SCRAM users, delegation tokens and feature levels.
+"""
 
 from __future__ import annotations
 
@@ -17,10 +20,10 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
 
 Kept = Literal["users", "acls", "quotas", "settings"]
-"""What a reset can leave as it is. Delegation tokens belong to the users, and feature levels to the settings."""
+"""The kinds of metadata that a reset can keep. "users" includes delegation tokens, and "settings" feature levels."""
 
 Keep = Collection[Literal[Kept, "all"]]
-"""The argument `keep` of a reset."""
+"""The type of `reset`'s argument `keep`."""
 
 _PARTS: Final[Mapping[Kept, tuple[str, ...]]] = {
     "users": ("scram_credentials", "delegation_tokens"),
@@ -28,7 +31,7 @@ _PARTS: Final[Mapping[Kept, tuple[str, ...]]] = {
     "quotas": ("client_quotas",),
     "settings": ("configs",),
 }
-"""The fields of the metadata image that each kind has."""
+"""The `MetadataImage` fields that belong to each kind."""
 _RECORDS_PER_BATCH = 1000
 
 
@@ -37,7 +40,7 @@ def kept_kinds(keep: Keep) -> list[Kept]:
 
 
 class Baseline:
-    """`image` has no brokers and no topics."""
+    """Holds the metadata image from startup, without its brokers and topics."""
 
     image = EMPTY
 
@@ -72,7 +75,7 @@ def _feature_levels(inside: NodeContext) -> Work[Mapping[str, int]]:
 
 
 def restore_features(inside: NodeContext, levels: Mapping[str, int]) -> Work[None]:
-    """Those that Kafka can lower again."""
+    """Set the feature levels back to `levels`, except metadata.version and kraft.version, which cannot be lowered."""
     from klamm.metadata.features import KRAFT_VERSION, METADATA_VERSION
 
     now = yield from _feature_levels(inside)
@@ -98,7 +101,10 @@ def restore_features(inside: NodeContext, levels: Mapping[str, int]) -> Work[Non
 
 
 def _restore(inside: NodeContext, wanted: MetadataImage, keep: Collection[Kept]) -> Work[bool]:
-    """Returns whether this is the active controller. Passwords are not known, so requests could not do this."""
+    """If this node is the active controller, write the records that restore `wanted`, and return True.
+
+    Admin requests could not do this, because recreating a SCRAM user needs the password.
+    """
     from klamm.log.state_machine import Decision
 
     metadata = inside.broker.metadata
@@ -128,5 +134,5 @@ def _changes(now: MetadataImage, wanted: MetadataImage) -> Iterator[Message]:
 
 
 def _different(now: Mapping[Any, Any], wanted: Mapping[Any, Any]) -> list[tuple[Any, Any]]:
-    """The keys with their wanted value, or None."""
+    """Return (key, wanted value) for each key whose value differs. The value is None if the key must be removed."""
     return [(key, wanted.get(key)) for key in {**now, **wanted} if now.get(key) != wanted.get(key)]

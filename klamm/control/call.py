@@ -1,4 +1,4 @@
-"""The side of controls that is outside the nodes: the cluster, and one call of a control on it."""
+"""The side of a control that runs outside the nodes: `ControlledCluster`, and one `ControlCall` on it."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ InNode: TypeAlias = "Callable[Concatenate[NodeContext, P], Work[R]]"
 _POLL_FIRST_MS, _POLL_MAX_MS = 1, 20
 _FINISH_MS: Final = 10_000
 _PASSING: Final = frozenset({errors.BROKER_NOT_AVAILABLE, errors.NOT_CONTROLLER})
-"""With those that Kafka calls retriable: errors after which a wait goes on."""
+"""Errors that are retried in addition to Kafka's retriable ones."""
 
 
 class Identity(Protocol):
@@ -41,7 +41,7 @@ class Identity(Protocol):
 
 
 class Node(Protocol):
-    """A node in this process or in a child, as `klamm.launch` runs it."""
+    """A node as controls see it. `klamm.launch` runs it in this process or in a child process."""
 
     @property
     def serving(self) -> Identity: ...
@@ -56,33 +56,40 @@ class Node(Protocol):
     async def kill(self) -> None: ...
 
     async def call(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
-        """See `NodeContext.execute`. Raises BROKER_NOT_AVAILABLE if the node is not running, or ends meanwhile."""
+        """Run `function(context, *arguments)` inside the node, and return its result. See `NodeContext.execute`.
+
+        Raises KafkaError BROKER_NOT_AVAILABLE if the node is not running, or stops during the call.
+        """
 
 
 class ControlledCluster:
-    """A cluster whose nodes have started, and what its controls keep. Create it in the event loop of the nodes."""
+    """The nodes of a started cluster, and the state that controls keep between calls.
+
+    Create it in the event loop that started the nodes.
+    """
 
     may_have_children = True
-    """Whether a broker can be in another process than its fault rules."""
+    """Whether a broker can run in a child process, where it cannot share the fault rule objects."""
     slowness = 1
-    """The factor for the timeout of a control that is given none."""
+    """The factor applied to the default timeout of controls."""
 
     def __init__(self, nodes: Iterable[Node], clock: Clock) -> None:
         self.clock = clock
         self.nodes = {node.serving.node_id: node for node in nodes}
         self.exclusive = asyncio.Lock()
         self.repeated: dict[Hashable, tuple[Callable[..., Any], Sequence[Any]]] = {}
-        """Functions with their arguments, which are called inside each broker that starts again."""
+        """The functions, with their arguments, to run inside every broker after it restarts."""
         self.on_reset: dict[Hashable, Callable[[ControlCall], Awaitable[None]]] = {}
-        """What a control that has been used must undo in a reset, before all else."""
+        """Callbacks with which controls undo their own effects. A reset runs them first."""
         self.seed: Seed | None = None
-        """What was declared for the start."""
+        """The topics, records and schemas that the cluster was started with."""
         self.on_rules: Callable[[], None] = lambda: None
-        """Called when the controls have fault rules, for which a broker that starts again must wait."""
+        """Called when fault rules are installed, so that a restarting broker waits for them before it serves clients.
+        """
         self.holds_restarted = False
-        """Whether a broker that starts again holds its clients until the `repeated` functions have run."""
+        """Whether a restarted broker holds client requests until the `repeated` functions have run."""
         self.down: dict[int, asyncio.Future[None]] = {}
-        """The nodes that a control has ended. Each future is resolved when its node serves again."""
+        """The nodes that a control has stopped or killed. Each future resolves when its node is running again."""
         self._kept: dict[Callable[[], Any], Any] = {}
 
     @property
@@ -91,7 +98,7 @@ class ControlledCluster:
 
     @property
     def brokers(self) -> list[Node]:
-        """Also those that are not running."""
+        """All broker nodes, including those that are not running."""
         return [node for node in self.nodes.values() if "broker" in node.serving.roles]
 
     @property
@@ -99,21 +106,24 @@ class ControlledCluster:
         return [node for node in self.brokers if node.is_ready]
 
     def singleton(self, kind: Callable[[], R]) -> R:
-        """The one object of a class for the life of the cluster."""
+        """Return the cluster's instance of `kind`, creating it on first use."""
         if kind not in self._kept:
             self._kept[kind] = kind()
         kept: R = self._kept[kind]
         return kept
 
     def offered(self, name: str, function: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
-        """What does the control `name` on this cluster; `function` is klamm's. Raises ControlError."""
+        """Return the coroutine that implements the control `name`; `function` is klamm's own implementation.
+
+        The Kafka engine overrides some controls, and raises ControlError for those it lacks.
+        """
         return function
 
     def order(self, timeout_s: float) -> ControlCall:
         return ControlCall(self, timeout_s)
 
     async def begin(self) -> None:
-        """Remember the state after the start, and watch what controls need to know."""
+        """Remember the metadata at startup, and start the request observers that controls rely on."""
         from klamm.control.baseline import remember_metadata
         from klamm.control.consumers import watch_consumers
         from klamm.control.member_tracker import watch_members
@@ -126,7 +136,7 @@ class ControlledCluster:
         await remember_metadata(order)
 
     async def run_on_running_brokers(self, function: Callable[..., Any], *arguments: Any) -> list[Any]:
-        """The results of a function inside the brokers that run, if any do. One that ends meanwhile has none."""
+        """Run a function inside each running broker, and return the results. Brokers that are down are skipped."""
 
         async def results(node: Node) -> list[Any]:
             with contextlib.suppress(KafkaError):
@@ -136,17 +146,20 @@ class ControlledCluster:
         return [each for of_node in await asyncio.gather(*map(results, self.brokers)) for each in of_node]
 
     async def repeat(self, key: Hashable, function: Callable[..., Any], *arguments: Any) -> None:
-        """Call a function inside the running brokers, and in each that starts later. This replaces that of `key`."""
+        """Run a function inside the running brokers now, and inside every broker that starts later.
+
+        It replaces the function that was registered under the same `key`.
+        """
         self.repeated[key] = function, arguments
         await self.run_on_running_brokers(function, *arguments)
 
     async def end_node(self, node: Node, *, is_clean: bool) -> None:
-        """Stop or kill a node. Its owner does not take that for a failure."""
+        """Stop or kill a node, and record that this is intended, so that its supervisor does not report a crash."""
         self.down.setdefault(node.serving.node_id, asyncio.get_running_loop().create_future())
         await (node.stop() if is_clean else node.kill())
 
     async def start_node(self, node: Node) -> None:
-        """Start a node that has ended. Raises what its start raises."""
+        """Start a stopped node, and run the `repeated` functions in it. Startup errors propagate."""
         await node.start()
         if (back := self.down.pop(node.serving.node_id, None)) is not None:
             back.set_result(None)
@@ -154,7 +167,7 @@ class ControlledCluster:
             await asyncio.shield(self._prepare_restarted(node))
 
     async def _prepare_restarted(self, node: Node) -> None:
-        with contextlib.suppress(KafkaError):  # it has ended again
+        with contextlib.suppress(KafkaError):  # the node has stopped again
             for key in list(self.repeated):
                 if key in self.repeated:  # a control can replace or remove it during the previous call
                     await node.call(*self.repeated[key])
@@ -163,7 +176,10 @@ class ControlledCluster:
 
 
 class ControlCall:
-    """One call of a control. `missing`: why it is still waiting."""
+    """One running call of a control: its deadline, and methods to run functions inside the nodes.
+
+    `missing` is the reason why the call is still waiting. It becomes the message if the call times out.
+    """
 
     def __init__(self, cluster: ControlledCluster, timeout_s: float) -> None:
         self.cluster = cluster
@@ -177,38 +193,41 @@ class ControlCall:
 
     @property
     def brokers(self) -> list[Node]:
-        """Those that are running. Raises ControlError if there is none."""
+        """The running brokers. Raises ControlError if there are none."""
         if not (brokers := self.cluster.running_brokers):
             raise ControlError(CONFLICT, "no broker of the cluster is running: start one")
         return brokers
 
     def node(self, node_id: int) -> Node:
-        """Raises ControlError."""
+        """Return the node with that id. Raises ControlError if the cluster has none."""
         if node_id not in self.cluster.nodes:
             known = ", ".join(map(str, self.cluster.nodes))
             raise ControlError(NOT_FOUND, f"there is no node {node_id} under control; the nodes are {known}")
         return self.cluster.nodes[node_id]
 
     async def run_on(self, node: Node, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> R:
-        """The result of a function inside a node. It gets its arguments by position. Raises what it raises."""
+        """Run a function inside `node`, and return its result or raise its exception. Pass arguments by position."""
         result: R = await node.call(function, arguments)
         return result
 
     async def run_on_any_broker(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> R:
-        """The same inside a running broker."""
+        """Run a function inside one running broker, and return its result."""
         result: R = await self.brokers[0].call(function, arguments)
         return result
 
     async def run_on_brokers(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> list[R]:
-        """The same inside all running brokers, at the same time."""
+        """Run a function inside all running brokers concurrently, and return their results."""
         return list(await asyncio.gather(*(node.call(function, arguments) for node in self.brokers)))
 
     def waits_for(self, reason: str) -> None:
-        """Name the reason for a timeout in the next step."""
+        """Set the reason to report if the next step times out."""
         self.missing = NotYet(reason)
 
     async def retry(self, attempt: Callable[[], Awaitable[R]]) -> R:
-        """The result of the first attempt that raises neither NotYet nor a passing KafkaError. Raises TimeoutError."""
+        """Repeat `attempt` while it raises NotYet or a retriable KafkaError, and return its result.
+
+        Raises TimeoutError at the call's deadline.
+        """
         clock, pause_ms = self.cluster.clock, _POLL_FIRST_MS
         while True:
             try:

@@ -1,8 +1,8 @@
-"""Keeps the connections of clients open while `restore` replaces the nodes of this process.
+"""Keeps client connections open while `restore` replaces the nodes of this process.
 
 Clients cope badly with losing all connections at once: librdkafka can hang in `send_offsets_to_transaction`, and all
-wait for their reconnect backoff. So the old broker stops reading and finishes the pending requests, and the new broker
-adopts the socket. A connection that cannot move is closed, but only when the new broker accepts connections again.
+clients wait for their reconnect backoff. So the old broker stops reading and finishes the pending requests, and the new
+broker adopts the socket. A connection that cannot be moved is closed, but only once the new broker accepts connections.
 """
 
 from __future__ import annotations
@@ -27,13 +27,16 @@ _FINISH_MS: Final = 1000
 
 
 class ClientConnections(contextlib.ExitStack):
-    """Call `pause`, `detach` and `attach` in this order. At exit, connections that have not moved resume or close."""
+    """Moves client connections from the old brokers to the new ones.
+
+    Call `pause`, `detach` and `attach` in this order. On exit, connections that were not moved resume or close.
+    """
 
     def __init__(self) -> None:
         super().__init__()
         self._paused: set[Connection] = set()
         self._detached: list[tuple[int, str, asyncio.Transport]] = []
-        """The node id, the listener name and the transport of each connection between two brokers."""
+        """The node id, listener name and transport of each connection that is detached and not yet attached."""
         self.callback(self._release)
 
     async def pause(self, order: ControlCall, brokers: Iterable[Broker]) -> None:
@@ -41,7 +44,8 @@ class ClientConnections(contextlib.ExitStack):
         for broker in brokers:
             guards = broker.listeners.guards
             for name, connection in broker.listeners.connections():
-                has_sasl = (guard := guards[name]) is not None and guard.sasl is not None  # its session cannot move
+                # A SASL session cannot be moved.
+                has_sasl = (guard := guards[name]) is not None and guard.sasl is not None
                 if not has_sasl and _is_client(connection) and can_outlive_listener(connection.transport):
                     self._paused.add(connection)
         clock = order.cluster.clock
@@ -61,7 +65,7 @@ class ClientConnections(contextlib.ExitStack):
             for connection in listener.connections:
                 if connection in self._paused and (transport := connection.detach()) is not None:
                     self._detached.append((broker.node_id, listener.name, transport))
-        # The others close when the nodes are back: kafka-python raises from poll if its connection is refused.
+        # Close the others only when the nodes are back: kafka-python's poll raises if a connection is refused.
         self.enter_context(kept_open(filter(None, (each.transport for _, each in broker.listeners.connections()))))
 
     def attach(self, brokers: Iterable[Broker]) -> None:

@@ -1,6 +1,6 @@
-"""The control `compact`: each replica rolls its log, and its cleaner makes one pass over all of it.
+"""The `compact` control: each replica rolls its log, and the cleaner compacts the whole log once.
 
-The pass follows the usual rules but for the dirty ratio: see `klamm/log/cleaner/plan.py`.
+The pass follows the usual rules (`klamm/log/cleaner/plan.py`), except that it ignores min.cleanable.dirty.ratio.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ async def compact(order: ControlCall, *, topic: str) -> dict[str, Any]:
 
 
 def _check_topic(inside: NodeContext, topic: str) -> Work[int]:
-    """Returns the number of its partitions."""
+    """Check that the topic exists and can be compacted, and return its partition count."""
     yield
     broker, image = inside.broker, inside.broker.metadata.image
     if topic not in image.topics.by_name:
@@ -69,7 +69,7 @@ def _logs(inside: NodeContext, topic: str) -> list[PartitionLog]:
 
 
 def _count(inside: NodeContext, topic: str, ends: Mapping[int, int]) -> Work[dict[int, int]]:
-    """The number of records below the ends, without markers, in each partition that this broker leads."""
+    """Count the data records below the offsets `ends`, for each partition that this broker leads."""
     counts = {}
     for log in _logs(inside, topic):
         if inside.broker.replicas.leads(topic, log.partition) and log.partition in ends:
@@ -93,7 +93,10 @@ def _roll(inside: NodeContext, topic: str) -> Work[None]:
 
 
 def _order_passes(inside: NodeContext, topic: str) -> Work[None]:
-    """A segment with one record that is not committed could not be cleaned."""
+    """Ask the cleaner to compact the topic's logs, once all records in their closed segments are committed.
+
+    The cleaner skips a segment that has even one record above the high watermark.
+    """
     yield
     broker, logs = inside.broker, _logs(inside, topic)
     for log in logs:
@@ -111,5 +114,5 @@ def _check_done(inside: NodeContext, topic: str) -> Work[None]:
         if key in cleaner.uncleanable:
             raise ControlError(CONFLICT, f"broker {broker.node_id} cannot compact {topic}-{key[1]}: see its log")
         if cleaner.is_ordered(key):
-            cleaner.wake()  # it rests after a pass that could not begin or was aborted
+            cleaner.wake()  # the cleaner backs off after a pass that could not begin or was aborted
             raise NotYet(f"broker {broker.node_id} is compacting {topic}-{key[1]}")

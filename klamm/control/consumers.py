@@ -1,6 +1,6 @@
-"""Remembers what consumers' requests reveal and a coordinator does not keep: the waits for groups need it.
+"""Records facts from consumers' requests that the group coordinator does not keep, but that `wait` needs.
 
-A group forgets the subscription of a member that has left, although its application may only be restarting. And a Fetch
+A group forgets the subscription of a member that has left, although the application may only be restarting. And a Fetch
 request does not name its group, but a FindCoordinator request on the same connection does.
 """
 
@@ -28,15 +28,15 @@ NOTED_APIS: Final = frozenset(
     {apis.FIND_COORDINATOR, apis.JOIN_GROUP, apis.CONSUMER_GROUP_HEARTBEAT, apis.DELETE_GROUPS}
 )
 _KEPT_MAX: Final = 10_000
-"""The limit for groups, for the topics of one group, and for connections. The oldest entry is dropped."""
+"""The maximum number of groups, of topics per group, and of connections. Beyond it, the oldest entry is dropped."""
 
 
 class ConsumerNotes:
-    """The notes of one broker, or of the proxy in front of a Kafka broker."""
+    """The subscriptions and group connections seen by one broker, or by the proxy in front of a Kafka broker."""
 
     def __init__(self) -> None:
         self.topics: dict[str, dict[str | bytes, None]] = {}
-        """Group -> the names of all topics to which a member has subscribed, and the ids of those assigned to one."""
+        """Group id -> the names of the topics that members have subscribed to, and the ids of assigned topics."""
         self.groups: dict[Hashable, str] = {}
         """Connection -> the last group whose coordinator it has looked up."""
 
@@ -77,7 +77,7 @@ def _topics_of(api_key: int, request: Any, response: Any) -> Sequence[str | byte
 
 
 class ConsumerObserver:
-    """The `Observer` that fills a broker's notes."""
+    """The request `Observer` that fills a broker's `ConsumerNotes`."""
 
     def __init__(self, broker: Broker) -> None:
         self.notes = ConsumerNotes()
@@ -129,7 +129,7 @@ def former_topics(inside: NodeContext, group_id: str) -> Work[list[str]]:
 
 
 def _topic_names(topic_ids: list[bytes]) -> Operation[list[str]]:
-    """Look up topics by id, and leave out those that have been deleted."""
+    """Return the names of the topics with these ids, skipping deleted topics."""
     from klamm.client.operation import ANY_BROKER, Send
     from klamm.kproto.messages.metadata import MetadataRequest
 

@@ -1,4 +1,4 @@
-"""Says what a `reset` or `restore` has deleted, and in which cluster."""
+"""Reports what a `reset` or `restore` has deleted, and in which cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What clusters in tests and their controls raise."""
+"""The exceptions of test clusters and controls, and their HTTP statuses."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ BAD_ARGUMENT: Final = 400
 NOT_FOUND: Final = 404
 TIMED_OUT: Final = 408
 CONFLICT: Final = 409
-"""The cluster cannot do that in its present state or form."""
+"""The cluster's current state or configuration does not allow the control."""
 NOT_OFFERED: Final = 501
-"""Its engine is Apache Kafka, which cannot do that."""
+"""The cluster's engine is Apache Kafka, which does not support the control."""
 
 
 class ClusterError(RuntimeError):
@@ -18,7 +18,11 @@ class ClusterError(RuntimeError):
 
 
 class ControlError(ClusterError):
-    """A control has failed. `status` is that of HTTP. `saw`: the state that it found, as plain data, or None."""
+    """A control has failed.
+
+    `status` is the HTTP status, for example 404 for an unknown topic and 408 for a timeout. `saw` is the state that the
+    control last observed, as plain data, or None.
+    """
 
     def __init__(self, status: int, message: str, saw: Any = None) -> None:
         super().__init__(status, message, saw)
@@ -29,7 +33,7 @@ class ControlError(ClusterError):
 
 
 class NotYet(Exception):
-    """What `ControlCall.retry` waits for does not hold. `reason` is a clause: "group g has 1 member, not 2"."""
+    """Tells `ControlCall.retry` to try again. `reason` says what is missing: "group g has 1 member, not 2"."""
 
     def __init__(self, reason: str, saw: Any = None) -> None:
         super().__init__(reason, saw)

@@ -1,8 +1,8 @@
-"""The controls `fault` and `clear`, and the wait for the hits of a rule.
+"""The `fault` and `clear` controls, and the wait for a fault rule's hits.
 
-The `Ledger` has the rules and their counts. Brokers in this process share its `Rule` objects. One in a child process
-has copies, and sends each request that they match here to be counted, through a call that is always pending. So `times`
-and `nth` hold for the whole cluster, and the counts do not end with a node.
+The `Ledger` in the controlling process owns the rules and their counters. Brokers in the same process share its `Rule`
+objects. A broker in a child process has copies, and sends each matching request to the ledger to be counted, through a
+long poll. So `times` and `nth` apply to the whole cluster, and the counts survive node restarts.
 """
 
 from __future__ import annotations
@@ -32,17 +32,17 @@ from klamm.tuples import NamedTuple
 
 _RULES_MAX: Final = 1000
 _REMOVED_MAX: Final = 1000
-"""The counts of so many removed rules are kept."""
+"""The number of removed rules whose counts are kept."""
 _SHOWN_MAX: Final = 10
 _POLL_MS: Final = 10
 _RESTART_MS: Final = 500
 
 _Candidates = list[tuple[int, frozenset[Item] | None]]
-"""By the ids of their rules, for the way between processes."""
+"""`Candidate` objects with a rule id in place of the rule, for sending between processes."""
 
 
 async def fault(order: ControlCall, /, *, do: str, **keys: Any) -> dict[str, Any]:
-    """Without `times` the rule applies once, unless it has `nth` or only counts."""
+    """Add a fault rule. Without `times`, it applies once, unless it has `nth` or is a `count` rule."""
     try:
         rule = rules.checked_rule({"do": do, **keys})
     except RuleError as error:
@@ -64,7 +64,7 @@ async def fault(order: ControlCall, /, *, do: str, **keys: Any) -> dict[str, Any
 
 
 async def clear(order: ControlCall, *, id: int | None = None) -> dict[str, Any]:
-    """A rule can be cleared again."""
+    """Remove one fault rule, or all. Clearing a rule twice is not an error."""
     ledger = order.cluster.singleton(Ledger)
     chosen = list(ledger.active) if id is None else [ledger.rule(id)]
     await ledger.remove(order.cluster, chosen)
@@ -72,7 +72,10 @@ async def clear(order: ControlCall, *, id: int | None = None) -> dict[str, Any]:
 
 
 async def wait_for_hits(order: ControlCall, fault_id: int, hits: int) -> dict[str, Any]:
-    """A hit counts when the fault has happened: a request whose response is lost or held has taken effect."""
+    """Wait until a rule has been applied `hits` times.
+
+    A hit counts once the fault has happened. For example, a request whose response is lost has been executed by then.
+    """
     ledger = order.cluster.singleton(Ledger)
     rule = ledger.rule(fault_id)
 
@@ -91,32 +94,35 @@ async def wait_for_hits(order: ControlCall, fault_id: int, hits: int) -> dict[st
 
 
 async def adopt(cluster: ControlledCluster, texts: Sequence[str]) -> None:
-    """Count the rules of the start for the whole cluster from now on. Their ids are 1, 2, and so on."""
+    """Take over the fault rules given at startup, and count them cluster-wide from now on. Their ids start at 1."""
     ledger = cluster.singleton(Ledger)
     ledger.of_start = texts
     for rule in rules.broker_rules(texts):
         ledger.add(rule)
-    for counts in await cluster.run_on_running_brokers(_counts):  # clients can come before all nodes are ready
+    for counts in await cluster.run_on_running_brokers(_counts):  # clients can connect before all nodes are ready
         for rule, (matched, applied) in zip(ledger.active, counts, strict=False):
             rule.matched, rule.applied = rule.matched + matched, rule.applied + applied
     await ledger.install(cluster)
 
 
 class Ledger:
-    """The rules of a cluster. `active`: in their order. `of_start`: the texts of the first ones."""
+    """The fault rules of a cluster, with their cluster-wide counts.
+
+    `active` has the current rules in matching order. `of_start` has the rule strings given at startup.
+    """
 
     def __init__(self) -> None:
         self.active: list[Rule] = []
         self.of_start: Sequence[str] = ()
         self.known: dict[int, Rule] = {}
-        """With those that have been removed."""
+        """All rules by id, including removed ones."""
         self._earlier_hits = Counter[int]()
-        """Those of the rules of the start before the last reset."""
+        """The hits that each startup rule had before the last reset."""
         self._removed_ms: dict[int, int] = {}
         self._ids = itertools.count(1)
         self._misses: dict[int, tuple[dict[str, None], dict[str, None]]] = {}
         self._counting: dict[int, asyncio.Task[None]] = {}
-        """By node id."""
+        """The counting task of each broker in a child process, by node id."""
 
     def add(self, rule: Rule, rule_id: int | None = None) -> None:
         rule.id = rule_id or next(self._ids)
@@ -131,7 +137,7 @@ class Ledger:
             self._removed_ms.pop(oldest, None)
 
     def rule(self, rule_id: int) -> Rule:
-        """Raises ControlError."""
+        """Return the rule with that id, even if it has been removed. Raises ControlError if it is unknown."""
         if rule_id not in self.known:
             raise ControlError(NOT_FOUND, f"there is no fault rule {rule_id}")
         return self.known[rule_id]
@@ -151,7 +157,7 @@ class Ledger:
         await self.install(order.cluster)
 
     async def install(self, cluster: ControlledCluster) -> None:
-        """Give the brokers the active rules. One that starts later gets those that are active then."""
+        """Send the active rules to the running brokers, and arrange for restarted brokers to get them too."""
         cluster.on_reset["faults"] = self._reset
         cluster.repeated["faults"] = _install, (self.active, os.getpid())
         cluster.on_rules()
@@ -162,7 +168,7 @@ class Ledger:
                     self._start_counting(cluster, node)
 
     def _start_counting(self, cluster: ControlledCluster, node: Node) -> None:
-        """Start the task that counts for a broker. It is restarted after a failure, because requests wait for it."""
+        """Start the task that counts a broker's hits. It is restarted after a failure, because requests wait for it."""
         restart = partial(self._start_counting, cluster, node)
         self._counting[node.serving.node_id] = spawn(
             self._count_for(cluster, node),
@@ -171,12 +177,12 @@ class Ledger:
         )
 
     async def _count_for(self, cluster: ControlledCluster, node: Node) -> None:
-        """Count the requests of a broker in a child process, until the event loop ends."""
+        """Count the matching requests of a broker in a child process, until the event loop stops."""
         decisions: list[_Decision] = []
         while True:
             try:
                 decisions = list(map(self._decide, await node.call(_exchange, [decisions])))
-            except KafkaError:  # it is not running
+            except KafkaError:  # the broker is not running
                 decisions, pause = [], Reply[None]()
                 cluster.clock.call_later(_POLL_MS, partial(pause.resolve, None))
                 await pause
@@ -188,7 +194,7 @@ class Ledger:
         return _Decision(applied, [rule.id for rule, _ in candidates if rule.is_used_up])
 
     async def look(self, cluster: ControlledCluster, chosen: Sequence[Rule]) -> int:
-        """Collect what the brokers have seen for `shown`. Returns how many hits are still being handled."""
+        """Collect the requests that missed these rules, for `shown`. Return the number of hits still in progress."""
         underway = 0
         for rows in await cluster.run_on_running_brokers(_look, [rule.id for rule in chosen]):
             for rule_id, count, near_misses, others in rows:
@@ -199,13 +205,16 @@ class Ledger:
         return underway
 
     async def shown_since(self, cluster: ControlledCluster, time_ms: int) -> list[dict[str, Any]]:
-        """The rules that have been active since that time, and since the last reset."""
+        """Describe the rules that have been active at any time since `time_ms` and since the last reset."""
         await self.look(cluster, self.active)
         removed = {rule_id for rule_id, removed_ms in self._removed_ms.items() if removed_ms > time_ms}
         return [self.shown(rule) for rule in self.known.values() if rule.id in removed or rule in self.active]
 
     def shown(self, rule: Rule) -> dict[str, Any]:
-        """`saw`: requests that it did not match; those of its APIs, if there were any."""
+        """Describe a rule and its hits.
+
+        `saw` lists requests that the rule did not match, preferably of its own APIs.
+        """
         near_misses, others = self._misses.get(rule.id, ({}, {}))
         saw = list(near_misses or others)[:_SHOWN_MAX]
         text = f"fault {rule.id} ({rule.name}) "
@@ -226,14 +235,14 @@ class Ledger:
 
 
 class _Decision(NamedTuple):
-    """`used_up`: the ids of the rules that need not be counted any more."""
+    """The ledger's decision about one request: the rules to apply, and the ids of rules that are now used up."""
 
     applied: _Candidates
     used_up: list[int]
 
 
 class _Undecided:
-    """The requests of a broker in a child process that wait to be counted."""
+    """In a child process, the requests that wait for the ledger to decide which rules apply to them."""
 
     def __init__(self, _: object) -> None:
         self.unsent: list[tuple[list[Candidate], Reply[list[Candidate]]]] = []
@@ -252,7 +261,7 @@ class _Undecided:
 
 @per_engine
 def _install(inside: NodeContext, active: Sequence[Rule], owner_pid: int) -> Work[bool]:
-    """Returns whether the rules are copies."""
+    """Install the rules in a broker. Return True if the broker is in a child process, and so has only copies."""
     faults, is_child = faults_of(inside.broker), os.getpid() != owner_pid
     if is_child:
         undecided, installed = inside.singleton(_Undecided), {rule.id: rule for rule in faults.rules}
@@ -261,12 +270,12 @@ def _install(inside: NodeContext, active: Sequence[Rule], owner_pid: int) -> Wor
         active = [installed.get(rule.id, rule) for rule in active]
     faults.replace(active)
     faults.admit_clients(AWAITING_RULES)
-    yield  # what was held goes on first
+    yield  # let the released requests run first
     return is_child
 
 
 def _exchange(inside: NodeContext, decisions: Sequence[_Decision]) -> Work[list[_Candidates]]:
-    """Takes the decisions on the last requests, and returns the next requests once there are any."""
+    """Apply the ledger's decisions to the previous requests, then wait for new matching requests and return them."""
     undecided = inside.singleton(_Undecided)
     for (candidates, reply), (applied, used_up) in zip(undecided.sent, decisions, strict=False):
         by_id = {rule.id: rule for rule, _ in candidates}

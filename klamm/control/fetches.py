@@ -1,4 +1,4 @@
-"""Which consumers fetch which partitions, while a wait for a group needs to know that."""
+"""Tracks which consumers fetch which partitions. It is active only during a wait for a group."""
 
 from __future__ import annotations
 
@@ -32,15 +32,17 @@ class Reading(NamedTuple):
 
 
 class Fetches:
-    """An `Observer`. A Fetch does not name its group, so it is known by client id and connection."""
+    """A request `Observer` that records fetches by client id and connection, because a Fetch does not name
+    its group.
+    """
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
         self.waits: set[int] = set()
         self._pending: dict[Call, int] = {}
-        """With the time at which each began, in Kafka's time like the events of groups."""
+        """The fetches in progress, with their start times on `kafka_clock`, which group events use too."""
         self._began_ms: dict[tuple[str, TopicPartition, Connection], int] = {}
-        """Client id, partition and connection -> its last Fetch."""
+        """(client id, partition, connection) -> the start time of the last successful Fetch, or -1."""
 
     def wants(self, context: RequestContext) -> bool:
         return context.api_key == apis.FETCH and not is_node(context.client_id)
@@ -66,7 +68,10 @@ class Fetches:
                 self._began_ms[call.context.client_id or "", partition, call.connection] = began_ms
 
     def since(self, time_ms: int, groups: Mapping[Hashable, str]) -> Counter[Reading]:
-        """Count the open connections that have fetched each partition. `groups`: by the id of a connection."""
+        """Count the open connections that have fetched each partition since `time_ms`.
+
+        `groups` maps connection ids to group ids.
+        """
         for call, began_ms in self._pending.items():
             self._note(call, began_ms)
         return Counter(
@@ -81,7 +86,7 @@ class Fetches:
 
 @per_engine
 def watch_fetches(inside: NodeContext, wait: int, is_on: bool) -> Work[None]:
-    """For the wait with that number. Requests cost more meanwhile."""
+    """Start or stop tracking fetches for the wait with the id `wait`. Tracking makes Fetch requests slower."""
     fetches = inside.singleton(Fetches)
     (fetches.waits.add if is_on else fetches.waits.discard)(wait)
     inside.broker.observe(fetches, bool(fetches.waits))
@@ -92,5 +97,5 @@ def watch_fetches(inside: NodeContext, wait: int, is_on: bool) -> Work[None]:
 
 @per_engine
 def fetched_since(inside: NodeContext, wait: int, time_ms: int) -> Work[Counter[Reading]]:
-    yield from watch_fetches(inside, wait, True)  # the broker may have started since
+    yield from watch_fetches(inside, wait, True)  # the broker may have restarted since the wait began
     return inside.singleton(Fetches).since(time_ms, consumer_notes(inside).groups)

@@ -1,4 +1,4 @@
-"""The controls of groups: `expel`, `rebalance` and `events`."""
+"""The controls for groups: `expel`, `rebalance` and `events`."""
 
 from __future__ import annotations
 
@@ -61,7 +61,10 @@ async def on_coordinator(
     *arguments: P.args,
     **_: P.kwargs,
 ) -> R:
-    """The result of a function inside the coordinator of a group. Raises KafkaError, also if that has just moved."""
+    """Run a function inside the broker that coordinates the group, and return its result.
+
+    Raises KafkaError, for example NOT_COORDINATOR if the coordinator has just moved.
+    """
     node_id = await order.run_on_any_broker(_coordinator, group_id)
     if node_id not in order.cluster.nodes:
         raise ControlError(CONFLICT, f"group {group_id} is on broker {node_id}, which was started elsewhere")
@@ -88,7 +91,7 @@ def _no_group(group_id: str) -> KafkaError:
 
 
 def group_of(inside: NodeContext, group_id: str) -> Group:
-    """Raises KafkaError unless this broker has the group."""
+    """Return the group. Raises KafkaError if it does not exist, or if this broker is not its coordinator."""
     group = inside.broker.groups.runtime.shard(group_id).groups.get(group_id)
     if group is None:
         raise _no_group(group_id)
@@ -96,7 +99,7 @@ def group_of(inside: NodeContext, group_id: str) -> Group:
 
 
 def epoch_of(group: Group) -> int:
-    """That of the group, or the generation of a classic one."""
+    """Return the group epoch, or the generation of a classic group."""
     epoch: int = getattr(group, "generation_id" if group.type_name == "classic" else "epoch")
     return epoch
 
@@ -110,17 +113,17 @@ def commit(inside: NodeContext, group_id: str, command: Callable[[GroupShard], D
 
 @per_engine
 def expel_members(inside: NodeContext, group_id: str, client_id: str = "*") -> Work[list[dict[str, str]]]:
-    """Returns the members that were removed, once that is committed."""
+    """Remove the members whose client id matches the pattern, wait for the commit, and return them."""
     rows = remove_members(inside, group_id, client_id)
     yield from commit(inside, group_id, lambda _: Decision(None))
     return rows
 
 
 def remove_members(inside: NodeContext, group_id: str, client_id: str = "*") -> list[dict[str, str]]:
-    """The same in one step, so that no member joins between two removals."""
+    """Remove the matching members without waiting, so that no member can join between two removals."""
     group = group_of(inside, group_id)
     if isinstance(group, ClassicGroup) and client_id == "*":
-        for member_id in list(group.rebalance.pending_join):  # ids that were given out, and are not used yet
+        for member_id in list(group.rebalance.pending_join):  # member ids that were issued but have not joined yet
             inside.broker.groups.runtime.run(group_id, partial(_expel, group_id, member_id))
     rows = [{"member_id": key, "client_id": each.client_id} for key, each in group.members.items()]
     rows = [row for row in rows if fnmatchcase(row["client_id"] or "", client_id)]
@@ -135,7 +138,7 @@ def _expel(group_id: str, member_id: str, shard: GroupShard) -> Decision[None, A
 
 
 def _begin_rebalance(inside: NodeContext, group_id: str) -> Work[int]:
-    """Returns the epoch before."""
+    """Trigger a rebalance, and return the group's epoch before it."""
     group = group_of(inside, group_id)
     if group.is_empty:
         raise ControlError(CONFLICT, f"group {group_id} has no members")
@@ -145,7 +148,7 @@ def _begin_rebalance(inside: NodeContext, group_id: str) -> Work[int]:
 
 
 def check_stable(group: Group) -> None:
-    """Raises NotYet unless all members have their assignment."""
+    """Raise NotYet unless all members have their assignment."""
     if group.state_name != "Stable":
         raise NotYet(f"group {group.group_id} is in the state {group.state_name}")
     if group.type_name == "share" and any(member.epoch != epoch_of(group) for member in group.members.values()):

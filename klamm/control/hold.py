@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 _REASON: Final = "control"
 _RELEASE_S: Final = 2.0
-"""How long a failed control waits for a stalled node. That node still releases its clients when it resumes."""
+"""How long a failed control waits for a stalled node. The node still releases its held requests when it resumes."""
 
 
 async def hold_requests(order: ControlCall, api_keys: Collection[int] | None) -> None:
@@ -38,7 +38,7 @@ async def released_at_exit(order: ControlCall) -> AsyncIterator[None]:
 
 @per_engine
 def _hold(inside: NodeContext, api_keys: Collection[int] | None) -> Work[None]:
-    """Hold the requests of these APIs. Unless that means all, also allow new transactions again."""
+    """Hold client requests of these APIs (None: all). Unless all are held, allow new transactions again."""
     faults = faults_of(inside.broker)
     if api_keys is None or api_keys:
         faults.hold_clients(_REASON, api_keys)
@@ -46,4 +46,4 @@ def _hold(inside: NodeContext, api_keys: Collection[int] | None) -> Work[None]:
         faults.admit_clients(_REASON)
     if api_keys is not None and inside.broker.has_transactions:
         inside.broker.transactions.is_paused = False
-    yield  # the released requests go first
+    yield  # let the released requests run first

@@ -1,7 +1,7 @@
 """The controls over HTTP: `POST /control/NAME` with the arguments as a JSON object.
 
-The port belongs to the process that has started the nodes, so it stays open while they are stopped. A running broker
-decides who may use it, as for its own HTTP services.
+The port belongs to the process that started the nodes, so it stays open while they are down. A running broker
+authenticates and authorizes each request, as it does for its own HTTP services.
 """
 
 from __future__ import annotations
@@ -53,9 +53,10 @@ _ADMITTED_MAX: Final = 1000
 
 
 class ControlPort:
-    """`config`: that of a broker, whose listener has the TLS of this port. `hosts`: those of --http-host.
+    """The HTTP server for controls.
 
-    A `secret` begins all its paths, and takes the place of TLS and users. Raises ConfigError.
+    It uses the TLS settings of the broker `config`, and accepts the host names `hosts` (--http-host). With a `secret`,
+    every path must begin with it, and the port has neither TLS nor authentication. Raises ConfigError.
     """
 
     def __init__(
@@ -73,10 +74,10 @@ class ControlPort:
         self._is_protected = _is_protected(config)
         self._tasks: set[asyncio.Task[Response]] = set()
         self._admitted: set[bytes] = set()
-        """Digests of the credentials that brokers have accepted: they count while no broker is running."""
+        """Hashes of the credentials that a broker has accepted. They stay valid while no broker is running."""
 
     async def open(self, address: Address) -> str:
-        """Returns the URL. Raises OSError."""
+        """Start listening, and return the base URL. Raises OSError."""
         port = await self._server.start(*address)
         url = f"{'http' if self._tls is None else 'https'}://{address_text(advertised_host(address.host), port)}"
         log.info("controls: %s%s", url, _ROOT)
@@ -126,7 +127,7 @@ class ControlPort:
             return _error(error)
 
     async def _records(self, records: list[Record | DecodedRecord]) -> Response:
-        """Other work of the event loop runs in between."""
+        """Encode records as a JSON array, pausing regularly so that the event loop is not blocked."""
         from klamm.schemas.record_json import as_json
 
         clock, pieces = self._cluster.clock, []
@@ -160,14 +161,14 @@ class ControlPort:
 
 
 def _refuse_pages(request: Request, following: Handler) -> Response | Reply[Response]:
-    """No page is served here, so a request of a page is always that of another site."""
+    """Refuse requests from web pages. This port serves no pages, so such a request is always cross-site."""
     if "origin" in request.headers or request.headers.get("sec-fetch-site", "none") != "none":
         return _error(ControlError(403, "this request comes from a page of another web site"))
     return following(request)
 
 
 def _arguments(request: Request) -> dict[str, Any]:
-    """Those of the body, and of the query."""
+    """Return the control's arguments from the JSON body and the query string. The body takes precedence."""
     try:
         arguments = json.loads(decode_text(request.body, "the body")) if request.body.strip() else {}
     except (ValueError, RecursionError) as error:
@@ -190,7 +191,7 @@ def _not_allowed(message: str, allowed: str) -> Response:
 
 
 def _is_protected(config: BrokerConfig) -> bool:
-    """Return whether the port refuses a client without a name. `--secure acl` alone makes that one a super user."""
+    """Return whether the port refuses anonymous clients. With only `--secure acl`, they are super users."""
     rules = authorizer_settings(config.static)
     refuses_anonymous = rules is not None and ANONYMOUS not in rules.super_users and not rules.allows_without_rules
     return refuses_anonymous or asks_users(config, http_listener(config))
@@ -211,7 +212,7 @@ def _tls_of(config: BrokerConfig, clock: Clock) -> TlsContext | None:
 
 
 class _Gate(HttpService):
-    """Responds with `ALLOWED` to administrators."""
+    """Authenticates a control request. Responds with `ALLOWED` if the user is an administrator."""
 
     def __init__(self, broker: Broker) -> None:
         self.check: Handler = self.respond

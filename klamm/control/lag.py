@@ -26,9 +26,11 @@ _FETCH_BYTES: Final = 1024 * 1024
 class Lag(NamedTuple):
     """The unprocessed records of one partition.
 
-    `readable`: consumers can fetch them now. `blocked`: they follow an open transaction, or are part of one that is
-    ending. `unreplicated`: they are above the high watermark, although a producer with acks=1 has its response.
-    `offset`: the committed one, or None. `log_end`: the offset after the leader's last record.
+    - `offset` is the group's committed offset, or None.
+    - `log_end` is the leader's log end offset.
+    - `readable` records can be fetched now.
+    - `blocked` records follow an open transaction, or belong to one whose markers are still being written.
+    - `unreplicated` records are above the high watermark. A producer with acks=1 already has its response.
     """
 
     offset: int | None
@@ -46,7 +48,7 @@ def lags_of(
     partitions: Collection[TopicPartition], committed: Mapping[TopicPartition, Committed], limit: int
 ) -> Operation[dict[TopicPartition, Lag]]:
     """Return the lag of each partition. Counting stops soon after `limit` readable records of a partition."""
-    # All three ends only grow, so in this order no record falls between two of them.
+    # The last stable offset, high watermark and log end only grow, so reading them in this order misses no record.
     ranges = yield from offsets.log_ranges(partitions, is_committed=True)
     watermarks = yield from offsets.list_offsets(partitions, offsets.LATEST)
     log_ends = yield from offsets.list_offsets(partitions, offsets.LATEST, is_replicated=False)
@@ -75,11 +77,11 @@ def _ongoing_producers() -> Operation[set[int]]:
 
 
 def _count_blocked(partition: TopicPartition, offset: int, end: int, ongoing: set[int]) -> Operation[int]:
-    """Count the records from `offset` to `end` that are committed, or that may be.
+    """Count the records from `offset` to `end` that are committed, or may be.
 
-    A commit returns before its markers are written. A transaction without a marker therefore counts, unless its
-    coordinator has reported it as `ongoing`. Its producer's earlier transactions had their markers by then, so the
-    search for markers continues to the current end of the log.
+    EndTxn returns before its markers are written. So a transaction without a marker counts as committed, unless its
+    coordinator has listed the producer as `ongoing`. Earlier transactions of an ongoing producer do have their markers,
+    possibly beyond `end`, so the search for markers continues to the end of the log.
     """
     count, undecided = 0, Counter[int]()
     while offset < end or undecided:

@@ -1,4 +1,7 @@
-"""The control `move`: a real change of a partition's leader. Coordinators are the leaders of internal partitions."""
+"""The `move` control: elects another leader for a partition.
+
+A coordinator is the leader of an internal topic's partition, so the same steps move a group or a transactional id.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ from klamm.tuples import NamedTuple
 
 
 class Placement(NamedTuple):
-    """Where a partition is."""
+    """The leader and replicas of a partition, including a reassignment in progress."""
 
     leader: int
     replicas: Sequence[int]
@@ -59,7 +62,7 @@ async def move(
 
 @per_engine
 def _broker_ids(inside: NodeContext) -> Work[tuple[list[int], list[int]]]:
-    """Those that are running, and all."""
+    """Return the ids of the unfenced brokers, and the ids of all registered brokers."""
     yield
     cluster = inside.broker.metadata.image.cluster
     return cluster.unfenced, list(cluster.brokers)
@@ -95,7 +98,11 @@ def _placement(inside: NodeContext, partition: TopicPartition) -> Work[Placement
 
 
 def _new_replicas(inside: NodeContext, partition: TopicPartition, to: int | None) -> Work[list[int]]:
-    """With the new leader first, or Kafka's balancing would move it back. One without a replica gets the leader's."""
+    """Return the partition's new replica list.
+
+    The new leader comes first, or the preferred leader election would move the leadership back. If the new leader is
+    not a replica yet, it replaces the current leader.
+    """
     live, _ = yield from _broker_ids(inside)
     now = yield from _placement(inside, partition)
     if to is None:
@@ -105,7 +112,10 @@ def _new_replicas(inside: NodeContext, partition: TopicPartition, to: int | None
 
 
 def _lead(inside: NodeContext, partition: TopicPartition, replicas: list[int]) -> Work[None]:
-    """The next step towards these replicas. Raises NotYet until the first one leads."""
+    """Take the next step towards `replicas`: reassign, wait for the ISR, or elect.
+
+    Raise NotYet until the first leads.
+    """
     now, (name, index) = (yield from _placement(inside, partition)), partition
     request: Any
     if [each for each in now.replicas if each not in now.removing_replicas] != replicas:

@@ -1,4 +1,4 @@
-"""Which members of groups are connected to a broker, and whether they know that they have been expelled."""
+"""Tracks which group members are connected to a broker, and whether expelled members have noticed their removal."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from klamm.server.network.connection import Connection
 
 MemberKey = tuple[str, str]
-"""The ids of a group and its member."""
+"""A group id and a member id."""
 
 OF_MEMBERS: Final = frozenset(
     {
@@ -26,7 +26,7 @@ OF_MEMBERS: Final = frozenset(
     }
 )  # fmt: skip
 _USUAL_INTERVAL_MS: Final = 3000
-"""Between the heartbeats of a classic member, in all common clients."""
+"""The default heartbeat interval of classic members in all common clients."""
 _LATE_MS: Final = 1000
 SILENCE_MS: Final = _USUAL_INTERVAL_MS + _LATE_MS
 """A member that is alive finds a new coordinator within this time."""
@@ -34,7 +34,7 @@ _KEPT_MIN: Final = 1000
 
 
 class _Heard(NamedTuple):
-    """The last request of a member. `interval_ms`: the longest time after which it has sent the next one."""
+    """The last request of a member. `interval_ms` is the longest time seen between two of its heartbeats."""
 
     connection: Connection
     at_ms: float
@@ -44,35 +44,36 @@ class _Heard(NamedTuple):
 
 
 class MemberTracker:
-    """An `Observer` of the requests of members."""
+    """A request `Observer` that records the joins and heartbeats of group members."""
 
     def __init__(self, broker: Broker) -> None:
         self._broker, self._clock = broker, broker.clock
         self._heard: dict[MemberKey, _Heard] = {}
         self._kept_max = _KEPT_MIN
         self._unaware: dict[MemberKey, float] = {}
-        """Expelled members that have not learned of it, each with the monotonic time at which it is overdue."""
+        """The expelled members that have not noticed yet, each with the monotonic time when its heartbeat is overdue.
+        """
         self._refused: dict[MemberKey, str | None] = {}
-        """With their client ids: expelled members that know it, and have not joined again."""
+        """The expelled members that have received an error but have not rejoined, with their client ids."""
         self._pending: dict[Connection, Call] = {}
 
     def is_connected(self, member: MemberKey) -> bool | None:
-        """Whether the connection of its last request is open. None: it has sent none to this run of the broker."""
+        """Return whether the member's last connection is open, or None if this broker has not heard from the member."""
         heard = self._heard.get(member)
         return None if heard is None else _is_open(heard.connection)
 
     def waiting(self) -> set[MemberKey]:
-        """The members that wait for a response, on an open connection."""
+        """Return the members that are waiting for a response on an open connection."""
         requests: list[Any] = [call.request for each, call in self._pending.items() if _is_open(each)]
         return {(request.group_id, request.member_id) for request in requests if request is not None}
 
     def is_alive(self, member: MemberKey, since_ms: float) -> bool | None:
-        """Whether it is connected and has not left. None: it has sent no request since that monotonic time."""
+        """Return whether the member is connected and has not left, or None if it has been silent since `since_ms`."""
         heard = self._heard.get(member)
         return None if heard is None or heard.at_ms < since_ms else _is_open(heard.connection) and not heard.has_left
 
     def interval_ms(self, member: MemberKey) -> float:
-        """The time between its heartbeats."""
+        """Return the member's heartbeat interval as observed, or the usual default."""
         return self._heard[member].interval_ms if member in self._heard else _USUAL_INTERVAL_MS
 
     def expected(self) -> set[MemberKey]:
@@ -121,8 +122,8 @@ class MemberTracker:
     def unaware(self, held_ms: float) -> list[MemberKey]:
         """Return the expelled members that have not given up their partitions yet, except those that are overdue.
 
-        A member learns of it with its next heartbeat, and some fetch on until their application polls. `held_ms` is how
-        long a control has held their requests; that time does not count.
+        A member notices its removal with its next heartbeat, and some clients keep fetching until the application
+        polls. `held_ms` is how long a control has held client requests; it extends each member's deadline.
         """
         now_ms, waiting = self._clock.monotonic_ms(), self.waiting()
         self._unaware = {
@@ -155,7 +156,7 @@ class MemberTracker:
         interval_ms: float = getattr(response, "heartbeat_interval_ms", 0) or _USUAL_INTERVAL_MS
         if call.context.api_key == apis.HEARTBEAT and (before := self._heard.get(member)) is not None:
             interval_ms = max(before.interval_ms, now_ms - before.at_ms)
-        # A static member that leaves stays in its group until its session ends.
+        # A static member that leaves stays in its group until its session times out.
         has_left = getattr(request, "member_epoch", 0) < 0
         self._heard[member] = _Heard(call.connection, now_ms, interval_ms, has_left, call.context.client_id)
         if self._unaware or self._refused:
@@ -175,7 +176,7 @@ class MemberTracker:
             del self._unaware[member]
             if not is_join:
                 self._refused[member] = context.client_id
-        elif is_join:  # a classic member has a new id
+        elif is_join:  # a classic member rejoins with a new member id
             same = [key for key, each in self._refused.items() if (key[0], each) == (member[0], context.client_id)]
             self._refused.pop(member if member in same else next(iter(same), member), None)
 

@@ -1,4 +1,4 @@
-"""The side of controls that is inside a node."""
+"""The side of a control that runs inside a node."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ R = TypeVar("R")
 P = ParamSpec("P")
 
 CLIENT_ID: Final = "klamm-node-control"
-"""That of a node: no fault rule applies to it."""
+"""The client id of controls. It marks them as a node's own requests, so no fault rule applies to them."""
 _REQUEST_MS: Final = 10_000
 
 
 class NodeContext:
-    """One run of one node. On a node that is only a controller, `broker` lacks most of its ports.
+    """What a control's functions get inside a node. A restarted node has a new context.
 
-    `services`: the HTTP services that are switched on, by name.
+    `services` has the enabled HTTP services by name. On a controller-only node, most attributes of `broker` are unset.
     """
 
     def __init__(self, broker: Broker, services: Mapping[str, HttpService]) -> None:
@@ -39,7 +39,7 @@ class NodeContext:
         self._kept: dict[Callable[..., Any], Any] = {}
 
     def singleton(self, kind: Callable[[Broker], R]) -> R:
-        """The one object of a class for this run of the node."""
+        """Return this node's instance of `kind`, creating it from the broker on first use."""
         if kind not in self._kept:
             self._kept[kind] = kind(self.broker)
         kept: R = self._kept[kind]
@@ -52,14 +52,16 @@ class NodeContext:
         return ClusterClient(self.broker, CLIENT_ID, _REQUEST_MS)
 
     def run(self, operation: Operation[R]) -> Work[R]:
-        """The result of an operation of `klamm.client`, with all rights. Raises KafkaError."""
+        """Run an operation of `klamm.client` as a super user, and return its result. Raises KafkaError."""
         return self._client.run(operation)
 
     def execute(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Reply[Any]:
-        """Do the work of `function(self, *arguments)`. The reply stays pending if the node ends."""
+        """Schedule `function(self, *arguments)`, and return the reply for its result. If the node stops, it never
+        resolves.
+        """
 
         def work() -> Work[Any]:
-            yield  # so that there is a reply, also for an error
+            yield  # so that even an immediate error arrives through the reply
             return (yield from function(self, *arguments))
 
         reply = self.broker.runtime.steps.begin(work())
@@ -86,7 +88,7 @@ def per_engine(function: Callable[Concatenate[NodeContext, P], R]) -> Callable[C
 
 
 def coordinators(broker: Broker) -> list[CoordinatorRuntime[Any]]:
-    """Those that the broker has started."""
+    """Return the runtimes of the coordinators that the broker has started."""
     runtimes: list[CoordinatorRuntime[Any]] = [broker.groups.runtime] if broker.has_groups else []
     if broker.has_transactions:
         runtimes.append(broker.transactions.runtime)

@@ -1,4 +1,4 @@
-"""The control `node`."""
+"""The `node` control: kills, stops, starts or restarts a node."""
 
 from __future__ import annotations
 

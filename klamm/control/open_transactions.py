@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from klamm.runtime.steps import Work
 
 GRACE_MS: Final = 1000
-"""How long after its beginning a transaction may end by itself, before a control aborts it."""
+"""The age up to which a control lets a transaction finish instead of aborting it."""
 
 
 async def drain_transactions(order: ControlCall, limit_ms: float, max_age_ms: float) -> None:
@@ -66,7 +66,7 @@ def _pause_transactions(inside: NodeContext) -> Work[dict[str, float]]:
 
 
 def _abort_transactions(inside: NodeContext) -> Work[None]:
-    """Transactional ids stay, so that a producer without an open transaction can go on."""
+    """Abort all open transactions. The transactional ids are kept, so that producers without one are not fenced."""
     yield
     if not inside.broker.has_transactions:
         return

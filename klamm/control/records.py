@@ -1,4 +1,4 @@
-"""The control `records`, and the counting of committed records for waits."""
+"""The `records` control, and functions that count committed records for `wait`."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ async def records(
 
 
 def schemas_of(inside: NodeContext) -> Schemas:
-    """Those of the node's registry. Raises ControlError."""
+    """Return the schema lookup that uses this node's Schema Registry. Raises ControlError if the registry is off."""
     from klamm.schemas.lookup import Schemas
 
     if "registry" not in inside.services:
@@ -93,14 +93,14 @@ def _copy(data: bytes | None) -> bytes | None:
 
 
 def committed_reader(positions: Mapping[TopicPartition, int]) -> Operation[Reader]:
-    """For the committed records that the partitions have now, from these offsets on."""
+    """Return a reader of the committed records from `positions` to the partitions' current last stable offsets."""
     ranges = yield from log_ranges(positions, is_committed=True)
     starts = {one: max(positions[one], start) for one, (start, _) in ranges.items()}
     return Reader(starts, {one: end for one, (_, end) in ranges.items()}, is_committed=True)
 
 
 def count_records(reader: Reader, limit: int | None = None) -> Operation[int]:
-    """How many a reader returns. It stops soon after `limit`."""
+    """Count the records that `reader` returns. Counting stops soon after `limit`."""
     count = 0
     while not reader.is_done and (limit is None or count <= limit):
         count += len((yield from reader.read(1)))

@@ -1,9 +1,12 @@
-"""Lets connected clients go on with a topic that a reset has deleted, once it is back.
+"""Lets connected clients continue with a topic that a reset has deleted and that is then created again.
 
-- Consumers create their topic again at once, and would not notice further partitions for minutes: it gets as many as it
-  had. It is in the first response, as kafka-python and aiokafka can get stuck if they find it missing.
-- librdkafka joins again while its topic is gone, and then waits five minutes: its group is rebalanced.
-- librdkafka ignores leaders with a lower epoch than it knows, also of a new topic: the epochs go on.
+- Consumers auto-create their topic at once, and would not notice added partitions for minutes. So the topic gets its
+  former partition count. It is also included in the first Metadata response, because kafka-python and aiokafka can get
+  stuck on a missing topic.
+- librdkafka rejoins its group while the topic is missing, and then waits five minutes. So the group is rebalanced when
+  the topic is back.
+- librdkafka ignores a leader whose epoch is lower than one it has seen, even for a new topic. So the new topic's leader
+  epochs continue from the old ones.
 """
 
 from __future__ import annotations
@@ -29,7 +32,10 @@ if TYPE_CHECKING:
 
 
 async def prepare_return(order: ControlCall, declared: Mapping[str, int]) -> None:
-    """Call it before all topics are deleted. `declared`: the partitions of those that the reset creates again."""
+    """Remember the partition counts and leader epochs of the topics that a reset is about to delete.
+
+    `declared` has the partition counts of the topics that the reset itself creates again.
+    """
     counts = {name: count for read in await order.run_on_brokers(read_topics) for name, count in read.items()}
     await order.run_on_brokers(keep_counts, counts | dict(declared))
     highest = await order.run_on_any_broker(_leader_epochs)
@@ -43,7 +49,7 @@ async def continue_epochs(order: ControlCall, highest: Mapping[str, int]) -> Non
 
 
 def leader_epochs(image: MetadataImage) -> dict[str, int]:
-    """Return the highest leader epoch of each topic that has had more than one."""
+    """Return the highest leader epoch of each user topic, omitting topics whose epochs are all 0."""
     epochs = {
         name: max(partition.leader_epoch for partition in topic.partitions.values())
         for name, topic in image.topics.by_name.items()
@@ -79,7 +85,7 @@ def _keep_epochs(inside: NodeContext, highest: Mapping[str, int]) -> Work[None]:
 
 
 class _Epochs:
-    """Raises the leader epochs of a topic that comes back, if this node is the active controller then."""
+    """On the active controller, raises the leader epochs of a recreated topic above those of the deleted one."""
 
     def __init__(self, broker: Broker) -> None:
         self._broker, self.highest = broker, dict[str, int]()
@@ -111,7 +117,7 @@ class _Epochs:
 
 
 class _Returns:
-    """Watches one broker for topics that come back. `read`: the names of those that consumers wait for."""
+    """Rebalances the groups that subscribe to a recreated topic. `read` has the names of the topics to watch."""
 
     def __init__(self, broker: Broker) -> None:
         self._broker, self.read = broker, set[str]()

@@ -1,4 +1,4 @@
-"""Where the logs of leaders begin and end, and the wait for their followers."""
+"""Reads the offsets of partition leaders, and waits for followers to catch up."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from klamm.runtime.steps import Pace, Work
 from klamm.tuples import NamedTuple
 
 PartitionKey = tuple[bytes, int]
-"""A topic id and a partition."""
+"""A topic id and a partition index."""
 
 
 class Position(NamedTuple):
-    """The log of a leader."""
+    """The epoch and offsets of a partition on its leader."""
 
     topic: str
     leader_epoch: int
@@ -25,7 +25,7 @@ class Position(NamedTuple):
 
 
 async def positions(order: ControlCall, topic: str | None = None) -> dict[PartitionKey, Position]:
-    """Those of the partitions that running brokers lead, in one topic or in all."""
+    """Return the positions of the partitions that running brokers lead, for one topic or for all."""
     rows = [row for of_broker in await order.retry(lambda: order.run_on_brokers(_led, topic)) for row in of_broker]
     return dict(sorted(rows, key=lambda row: row[1].leader_epoch))
 
@@ -36,7 +36,7 @@ async def await_followers(order: ControlCall, leaders: Mapping[PartitionKey, Pos
 
 
 async def await_replication(order: ControlCall) -> None:
-    """Wait until all records that leaders have now are committed, and their in-sync followers know it."""
+    """Wait until all records written so far are below the high watermark on every in-sync replica."""
     ends = {key: each._replace(high_watermark=each.next_offset) for key, each in (await positions(order)).items()}
     await await_followers(order, ends)
 

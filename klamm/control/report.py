@@ -1,4 +1,4 @@
-"""The control `report`: what the brokers have seen, for the output of a test that has failed."""
+"""The `report` control: the recent errors, group events and warnings of the brokers, for a failed test's output."""
 
 from __future__ import annotations
 
@@ -28,25 +28,25 @@ if TYPE_CHECKING:
 
 _KEPT: Final = 500
 _SHOWN: Final = 20
-"""Of each kind, the last ones."""
+"""The number of rows of each kind that a report shows. It shows the latest."""
 _ERRORS_MAX: Final = 3
-"""Of one response."""
+"""The number of errors that are listed for one response."""
 _TITLES: Final = {"errors": "requests with errors", "events": "events of groups", "warnings": "warnings"}
 
 Row = dict[str, Any]
 
 
 async def report(order: ControlCall, *, since: int = 0) -> dict[str, Any]:
-    """`since`: a time in ms since 1970. What a node had noted is lost when it ends."""
+    """Report what happened after `since`, in ms since the epoch. A node's entries are lost when it stops."""
     seen = await order.cluster.run_on_running_brokers(_seen, since)
     result: dict[str, Any] = {}
     lines: list[str] = []
     for kind, title in _TITLES.items():
         of_all = [row for of_broker in seen for row in of_broker[kind]]
-        if kind == "warnings":  # nodes in one process have the same
+        if kind == "warnings":  # nodes in one process share their warnings
             of_all = list({row["id"]: {"time": row["time"], "text": row["text"]} for row in of_all}.values())
         rows = sorted(of_all, key=lambda row: row["time"])
-        if kind != "events":  # a repeated event is a new one
+        if kind != "events":  # two events with the same text are still two events
             rows = _without_repetitions(rows)
         result[kind] = rows[-_SHOWN:]
         if rows:
@@ -72,7 +72,7 @@ async def begin_report(order: ControlCall) -> None:
 
 
 def _without_repetitions(rows: list[Row]) -> list[Row]:
-    """Each text once, with its `count`, in the place of the last."""
+    """Merge rows with the same text into the last of them, and give that row a `count`."""
     last: dict[str, Row] = {}
     for row in rows:
         last[row["text"]] = {**row, "count": last.pop(row["text"], {"count": 0})["count"] + 1}
@@ -80,7 +80,7 @@ def _without_repetitions(rows: list[Row]) -> list[Row]:
 
 
 def _line(row: Row) -> str:
-    """The time is UTC."""
+    """Format a row as a line that begins with its time in UTC."""
     seconds, ms = divmod(row["time"] % 86_400_000, 1000)
     repeated = f" ({row['count']} times)" if row.get("count", 1) > 1 else ""
     return f"  {seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}.{ms:03} {row['text']}{repeated}"
@@ -90,7 +90,7 @@ def failure_row(
     time_ms: int, api_key: int, version: int, client_id: str | None, node_id: int, result: Message | Exception,
     names: TopicLookup,
 ) -> Row:  # fmt: skip
-    """For a request whose response has errors, or that has failed."""
+    """Return the report row for a request that failed, or whose response has error codes."""
     if isinstance(result, Message):
         found = errors_in(result, names, _ERRORS_MAX + 1)
         words = [f"{each.name}{each.where and ' for '}{each.where[:100]}" for each in found[:_ERRORS_MAX]]
@@ -106,7 +106,10 @@ def failure_row(
 
 
 class _Warnings(logging.Handler):
-    """The warnings of all nodes in this process. The thread of its event loop (`loops`) identifies a cluster."""
+    """Collects the warnings of all nodes in this process.
+
+    Each cluster has its own event loop thread (`loops`), so the thread id tells which cluster a warning belongs to.
+    """
 
     def __init__(self) -> None:
         super().__init__(logging.WARNING)
@@ -124,7 +127,7 @@ class _Warnings(logging.Handler):
         self._count += 1
         time_ms, thread = real_time.time_ns() // 1_000_000, threading.get_ident()
         self.rows.append({"id": (os.getpid(), self._count), "time": time_ms, "thread": thread, "text": text[:500]})
-        # Python prints warnings only while there is no handler.
+        # Python prints warnings to stderr only if no handler exists. This handler must not change that.
         logger: logging.Logger | None = logging.getLogger(record.name)
         while logger is not None and all(handler is self for handler in logger.handlers):
             logger = logger.parent if logger.propagate else None
@@ -136,7 +139,7 @@ _WARNINGS: Final = _Warnings()
 
 
 class _Failures:
-    """The last requests of clients that had errors. `began_ms`: warnings before it are those of others."""
+    """Collects a broker's latest client requests with errors. The report omits warnings from before `began_ms`."""
 
     def __init__(self, broker: Broker) -> None:
         self._broker, self._controllers = broker, broker.config.listeners.controller_names

@@ -1,8 +1,8 @@
-"""The control `reset`: the state after the start, while clients stay connected.
+"""The `reset` control: returns the cluster to its state after startup, while clients stay connected.
 
-Client requests are held while topics and groups are replaced, so no client sees a state in between. Produce requests
-stay held until the expelled members have given up their positions, because those would read the new records twice.
-The internal topics stay, so that clients keep their coordinators.
+Client requests are held while topics and groups are replaced, so no client sees an intermediate state. Produce requests
+stay held until the expelled members have dropped their positions, because these members would otherwise read the new
+records twice. The internal topics are kept, so that clients keep their coordinators.
 """
 
 from __future__ import annotations
@@ -59,7 +59,10 @@ async def reset(order: ControlCall, *, keep: Keep = ()) -> dict[str, Any]:
 
 
 def held_for_members(seed: Seed) -> list[int]:
-    """Return the APIs that stay held while members rejoin. A consumer at `latest` must start after declared records."""
+    """Return the APIs that stay held while members rejoin.
+
+    With seed records, ListOffsets is held too, so that a consumer at `latest` starts after those records.
+    """
     return [apis.PRODUCE, apis.LIST_OFFSETS] if seed.records else [apis.PRODUCE]
 
 
@@ -93,10 +96,13 @@ async def _replace_topics(order: ControlCall, seed: Seed) -> set[str]:
 
 
 async def _dissolve_groups(order: ControlCall, done: set[str]) -> None:
-    """Each group once: those whose members have joined again belong to the next test."""
+    """Expel the members of all groups and delete the groups, skipping those in `done`.
+
+    A retry must not repeat a group, because members that have already rejoined belong to the next test.
+    """
     for node in order.brokers:
         has_members = await order.run_on(node, _groups)
-        # On all brokers: the coordinator can move before the next heartbeat.
+        # Tell all brokers, because the coordinator can move before the next heartbeat.
         await order.run_on_brokers(_note_dissolved, [group_id for group_id, has in has_members.items() if has])
         for group_id in has_members:
             if group_id not in done:
@@ -105,7 +111,10 @@ async def _dissolve_groups(order: ControlCall, done: set[str]) -> None:
 
 
 def _check_deletable(inside: NodeContext) -> Work[None]:
-    """Refuse before anything has changed. A separate controller with this setting refuses only the deletion."""
+    """Refuse the reset before anything changes if delete.topic.enable is false.
+
+    If only a separate controller has that setting, the reset fails later, when it deletes the topics.
+    """
     if not inside.broker.config.bool("delete.topic.enable") and (names := (yield from _topic_names(inside))):
         raise ControlError(CONFLICT, f"reset would delete the topic {names[0]}, but delete.topic.enable is false")
 
@@ -126,7 +135,7 @@ def _note_dissolved(inside: NodeContext, group_ids: list[str]) -> Work[None]:
 
 
 def _groups(inside: NodeContext) -> Work[dict[str, bool]]:
-    """Whether each has members."""
+    """Return, for each group of this broker, whether it has members."""
     yield
     runtime = inside.broker.groups.runtime
     if runtime.is_loading:
@@ -139,18 +148,18 @@ def _dissolve(inside: NodeContext, group_id: str) -> Work[None]:
         is_share = group_of(inside, group_id).type_name == groups.SHARE
         if remove_members(inside, group_id):
             inside.broker.groups.dissolved.add(group_id)
-        if is_share:  # the share coordinator has a part of it
+        if is_share:  # the share coordinator has state of the group too
             yield from inside.run(groups.delete_group(group_id))
         else:
             yield from commit(inside, group_id, lambda shard: shard.listing.delete_groups([group_id]))
     except KafkaError as error:
-        # A member that is back already keeps its share group, whose offsets have gone with their topics.
+        # If a member has already rejoined, its share group stays. The offsets were deleted with their topics.
         if error.code not in (errors.GROUP_ID_NOT_FOUND, errors.NON_EMPTY_GROUP):
             raise
 
 
 def _check_aware(inside: NodeContext, held_ms: float) -> Work[None]:
-    """Raise NotYet until the members know that they are expelled: until then they read on from their positions."""
+    """Raise NotYet until the expelled members have noticed. Until then, they keep reading from their old positions."""
     yield
     for group_id, member_id in inside.singleton(MemberTracker).unaware(held_ms):
         raise NotYet(

@@ -1,8 +1,11 @@
-"""What must not go back in a `restore`, because connected clients remember it.
+"""Carries forward the state that a `restore` must not roll back, because connected clients remember it.
 
-Producer ids: one that is given out twice loses records as duplicates. Leader epochs: clients ignore metadata with lower
-ones. Transactional ids: a producer with a higher epoch than its coordinator's is fenced. Members are expelled, so
-that they give up their positions. `sequences.py` and `schema_ids.py` have the parts that `reset` needs too.
+- Producer ids: if an id were issued twice, records of the second producer would be dropped as duplicates.
+- Leader epochs: clients ignore metadata with a lower epoch than they have seen.
+- Transactional ids: a producer whose epoch differs from its coordinator's is fenced.
+- Group members: they are expelled, so that they drop their positions.
+
+`sequences.py` and `schema_ids.py` have the parts that `reset` needs too.
 """
 
 from __future__ import annotations
@@ -46,12 +49,12 @@ if TYPE_CHECKING:
 _RECORDS_PER_BATCH: Final = 1000
 _BY_POSITION: Final = ("Fetch", "OffsetForLeaderEpoch")
 _JOIN_MS: Final = 1000
-"""The wait for a member that knows that it is expelled. Some fetch on until their application polls, and they join."""
+"""How long to wait for an expelled member to rejoin once it has noticed. Some rejoin only at the next poll."""
 _EXPELLED: Final = frozenset({errors.UNKNOWN_MEMBER_ID, errors.FENCED_MEMBER_EPOCH})
 
 
 class Known(NamedTuple):
-    """The state before a restore."""
+    """What the cluster knew just before a restore."""
 
     image: MetadataImage
     transactions: Mapping[str, Transaction]
@@ -67,9 +70,10 @@ def transactions_of(brokers: Iterable[Broker]) -> dict[str, Transaction]:
 
 
 def raise_epochs(epochs: dict[TopicPartition, int], now: MetadataImage, wanted: MetadataImage) -> None:
-    """Add the leader epochs that clients may have seen. They know topics by name, also if the topic id has changed.
+    """Raise `epochs` to the highest leader epochs that clients may have seen, by topic name and partition.
 
-    The epoch of a deleted topic has risen at most once for each metadata record.
+    Clients know topics by name, even if the topic id has changed. The last epoch of a topic that was deleted after the
+    snapshot is unknown, but it rose at most once per metadata record.
     """
     for image, is_past in ((now, False), (wanted, True)):
         for topic_id, topic in image.topics.by_id.items():
@@ -81,7 +85,10 @@ def raise_epochs(epochs: dict[TopicPartition, int], now: MetadataImage, wanted: 
 async def continue_metadata(
     order: ControlCall, known: Known, wanted: MetadataImage, epochs: Mapping[TopicPartition, int]
 ) -> None:
-    """Also gives partitions the leaders of the snapshot: the start of the nodes has elected others."""
+    """Write the producer id counter and leader epochs from before the restore into the restored metadata.
+
+    Also give each partition its leader from the snapshot, because restarting the nodes has elected other leaders.
+    """
 
     async def attempt() -> None:
         next_id = known.image.next_producer_id
@@ -99,7 +106,7 @@ async def continue_metadata(
 def _write_metadata(
     inside: NodeContext, next_producer_id: int, wanted: MetadataImage, epochs: Mapping[TopicPartition, int]
 ) -> Work[bool]:
-    """Returns whether this is the active controller."""
+    """If this node is the active controller, write the records, and return True."""
     metadata = inside.broker.metadata
     if not metadata.is_active:
         return False
@@ -112,7 +119,10 @@ def _write_metadata(
 
 
 def _leaders(now: MetadataImage, wanted: MetadataImage, epochs: Mapping[TopicPartition, int]) -> Iterator[Message]:
-    """Raises NotYet until the replicas are in sync again: then the controller has no other changes to make."""
+    """Yield the partition records that set the snapshot's leaders and the new epochs.
+
+    Raises NotYet until the ISRs are complete again, so that the controller makes no competing changes.
+    """
     for topic_id, topic in wanted.topics.by_id.items():
         for index, before in topic.partitions.items():
             partition = now.topics.by_id[topic_id].partitions[index]
@@ -128,7 +138,7 @@ def _leaders(now: MetadataImage, wanted: MetadataImage, epochs: Mapping[TopicPar
 
 
 async def _await_coordinators(order: ControlCall, topic: str) -> None:
-    """A snapshot from before the first group or transaction lacks their topic."""
+    """Wait until the coordinators of an internal topic are loaded. Create the topic if the snapshot predates it."""
     await order.retry(lambda: order.run_on_any_broker(_create_internal, topic))
     await order.wait_for_metadata()
     await order.retry(lambda: order.run_on_brokers(check_loaded))
@@ -153,7 +163,7 @@ async def continue_producers(order: ControlCall, known: Known) -> None:
 
 
 def _adopt(inside: NodeContext, transactions: Mapping[str, Transaction]) -> Work[None]:
-    """Those that this broker coordinates."""
+    """Store the given state for each transactional id that this broker coordinates."""
     broker = inside.broker
     for name, transaction in transactions.items():
         if broker.replicas.leads(TRANSACTION_STATE_TOPIC, broker.transactions.partition_for(name)):
@@ -171,14 +181,14 @@ def _replace(name: str, transaction: Transaction, shard: TransactionShard) -> De
 
 
 class FormerMembers:
-    """The members that are alive before a restore, and an `Observer` of their requests after it, in all brokers."""
+    """The group members that were alive before a restore. It observes their requests on all brokers afterwards."""
 
     def __init__(
         self, intervals_ms: Mapping[MemberKey, float], topics: Mapping[str, int], groups: Collection[str]
     ) -> None:
-        """`intervals_ms`: between the heartbeats of each. `topics`: what they read, with the numbers of partitions.
+        """`intervals_ms` has each member's heartbeat interval, and `topics` the partition counts of their topics.
 
-        `groups`: all that may have members, also such as are not connected at the moment.
+        `groups` has all groups that may have members, including members that are disconnected at the moment.
         """
         self._intervals_ms, self._topics, self._groups = intervals_ms, dict(topics), groups
         self._unaware = set(intervals_ms)
@@ -197,9 +207,10 @@ class FormerMembers:
 
     @contextlib.asynccontextmanager
     async def expelled(self, order: ControlCall) -> AsyncIterator[None]:
-        """Remove all members. Fetches are refused until the end: a member would read on from its former position.
+        """Expel all members, and refuse fetches inside the block, or members would continue from their old positions.
 
-        A fetch that is held would delay the request for the coordinator that follows it on its connection.
+        Fetches get an error instead of being held, because a held fetch would block a FindCoordinator request behind it
+        on the same connection.
         """
         if self._unaware:
             await _await_coordinators(order, GROUP_METADATA_TOPIC)
@@ -219,12 +230,12 @@ class FormerMembers:
             await order.run_on_brokers(_observe, self, False)
 
     async def await_aware(self, order: ControlCall) -> int:
-        """Wait until the members have joined again, or are overdue. Returns how many know that they were expelled."""
+        """Wait until the members have rejoined or are overdue. Return how many have noticed that they were expelled."""
         clock, sizes = order.cluster.clock, Counter(group_id for group_id, _ in self._intervals_ms)
         deadlines_ms = {member: clock.monotonic_ms() + ms + SILENCE_MS for member, ms in self._intervals_ms.items()}
 
         async def check() -> int:
-            # They come back with other ids.
+            # Members rejoin with new member ids, so count them by group.
             back = Counter(group_id for found in await order.run_on_brokers(sessions.members) for group_id, _ in found)
             missing = [member for member in deadlines_ms if back[member[0]] < sizes[member[0]]]
             now_ms = clock.monotonic_ms()
@@ -271,7 +282,10 @@ def _observe(inside: NodeContext, observer: FormerMembers, is_on: bool) -> Work[
 
 
 def _expel_all(inside: NodeContext, former: Collection[str]) -> Work[None]:
-    """Remove the members of the snapshot. Those of the `former` groups get UNKNOWN_MEMBER_ID, also without a group."""
+    """Remove the members that the snapshot contains.
+
+    Members of the `former` groups get UNKNOWN_MEMBER_ID from now on, even if their group is not in the snapshot.
+    """
     broker, runtime = inside.broker, inside.broker.groups.runtime
     yield from check_loaded(inside)
     broker.groups.dissolved.update(former)

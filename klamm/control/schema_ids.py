@@ -1,4 +1,4 @@
-"""Keeps schema ids valid over a `reset` or `restore`: a schema keeps its id, and no other schema gets that id."""
+"""Keeps schema ids valid across a `reset` or `restore`: a schema keeps its id, and no other schema gets that id."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ if TYPE_CHECKING:
 
 
 async def reserve_schema_ids(order: ControlCall) -> None:
-    """Reserve the ids of all schemas on all brokers, also on those that start later. Call it while clients are held.
+    """Reserve the ids of all schemas on all brokers, including those that start later. Call it while clients are held.
 
-    If `_schemas` has no leader because its only broker is stopped, its ids are unknown and cannot be reserved.
+    If the only replica of `_schemas` is on a stopped broker, the ids are unknown and cannot be reserved.
     """
 
     async def read() -> list[ReservedIds]:

@@ -1,4 +1,4 @@
-"""Creates the topics, schemas and records that are declared for the start, and again after a reset."""
+"""Creates a cluster's initial topics, schemas and records, at startup and after each reset."""
 
 from __future__ import annotations
 
@@ -27,9 +27,10 @@ _SERVER_ERROR: Final = 500
 
 
 class Seed(NamedTuple):
-    """`schemas`: subjects with the body of their registration, in its order.
+    """The initial content of a cluster.
 
-    `records`: by topic. One that names a schema is a line of `klamm produce --json`, until the schema exists.
+    `schemas` has (subject, request body) pairs in the order of registration. `records` is keyed by topic. A record that
+    uses a schema stays a dict, as for `klamm produce --json`, because it can only be encoded once the schema exists.
     """
 
     topics: Sequence[NewTopic] = ()
@@ -38,7 +39,10 @@ class Seed(NamedTuple):
 
 
 async def plant(seed: Seed, order: ControlCall) -> None:
-    """A topic that exists stays as it is, and gets no records if it ever had one. Raises ControlError, TimeoutError."""
+    """Create the seed's topics, schemas and records. Raises ControlError or TimeoutError.
+
+    An existing topic is not changed, and a topic that has ever had a record gets no seed records.
+    """
     order.cluster.singleton(Deleted).names.update(topic.name for topic in seed.topics)
     for topic in seed.topics:
         await order.retry(lambda: _create(order, topic))  # noqa: B023  # awaited here
@@ -71,7 +75,7 @@ def _partition_count(inside: NodeContext, name: str) -> Work[int]:
 
 @per_engine
 def _may_grow(inside: NodeContext, own_nodes: list[int]) -> Work[bool]:
-    """Whether the cluster has controllers that were started elsewhere: then other brokers may be starting, too."""
+    """Return whether the quorum has voters that were started elsewhere. If so, more brokers may be starting too."""
     yield
     return not set(inside.broker.metadata.log.raft.history.voters.ids) <= set(own_nodes)
 

@@ -1,9 +1,10 @@
-"""Carries the sequence numbers of idempotent producers over a `reset` or `restore`.
+"""Carries the sequence numbers of idempotent producers across a `reset` or `restore`.
 
-A producer that stays connected continues with its next sequence number, but the partition has lost the batches before
-it. If the partition expected an older number, the producer would fail with OUT_OF_ORDER_SEQUENCE_NUMBER. If it accepted
-any number, a batch could overtake an earlier one that got a retriable error, and the earlier one would be lost. So the
-control reads the last sequence numbers from the old partitions, and sets them as `ProducerState.former` in the new.
+A producer that stays connected continues with its next sequence number, but the partition has lost the earlier batches.
+If the partition expected an older number, the producer would fail with OUT_OF_ORDER_SEQUENCE_NUMBER. If it accepted any
+number, a batch could overtake an earlier one that got a retriable error, and the earlier batch would be lost. So the
+control reads the last sequence numbers from the old partitions, and sets them as `ProducerState.former` in the new
+partitions.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ ByTopic: TypeAlias = dict[str, dict[int, LastSequences]]
 """Topic name -> partition index -> sequences."""
 
 _KEPT_MAX: Final = 1000
-"""The limit for the producers of a partition, and for the topics that do not exist. The newest are kept."""
+"""The maximum number of producers per partition, and of missing topics, to carry over. The newest are kept."""
 
 
 class _Carried(NamedTuple):
@@ -64,7 +65,7 @@ class BrokerSequences:
 
         Reading only then includes the batches that were still being appended when the control began.
         """
-        if self._watched:  # the last control has failed before it could carry them over
+        if self._watched:  # the previous control failed before it carried them over
             self._missing = self.read()
         topics = self._broker.metadata.image.topics.by_name
         self._watched = [
@@ -121,7 +122,7 @@ class BrokerSequences:
 
 
 def merged(parts: Iterable[ByTopic]) -> ByTopic:
-    """Combine what several replicas know: the highest epoch and sequence number of each producer counts."""
+    """Merge the sequences from several replicas, keeping the highest (epoch, sequence) of each producer."""
     result: ByTopic = {}
     for part in parts:
         for name, partitions in part.items():
@@ -164,7 +165,10 @@ def watch_sequences(inside: NodeContext) -> Work[None]:
 
 
 def watcher(inside: NodeContext) -> Work[BrokerSequences]:
-    """Like `watch_sequences`, for a node in this process that is about to be killed: call `read` on the result."""
+    """Call `watch_sequences` and return the `BrokerSequences`, so that the caller can `read` it after killing the node.
+
+    This works only for nodes in the caller's process.
+    """
     yield from watch_sequences(inside)
     return inside.singleton(BrokerSequences)
 

@@ -1,6 +1,6 @@
-"""The part of `advance` for groups, inside a broker: deadlines come closer, except those of members that are alive.
+"""The part of `advance` that shortens the timers of groups inside a broker. Live members' timers are left alone.
 
-A timer of a member has the key (kind, group, member), and one of a group (kind, group).
+A member's timer has the key (kind, group id, member id), and a group's timer has the key (kind, group id).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class _Shard:
-    """The members and timers of one shard at one moment."""
+    """A snapshot of the members and timers of one group coordinator shard."""
 
     def __init__(self, inside: NodeContext, active: Active[GroupShard], waiting: set[MemberKey]) -> None:
         self._presence, self._waiting = inside.singleton(MemberTracker), waiting
@@ -33,7 +33,7 @@ class _Shard:
         return [(group_id, member_id) for group_id, group in self._groups.items() for member_id in group.members]
 
     def is_alive(self, member: MemberKey) -> bool | None:
-        """None: it has sent no request to this coordinator."""
+        """Return whether the member is alive, or None if it has sent no request to this coordinator."""
         if member in self._waiting:
             return True
         is_alive, group = self._presence.is_alive(member, self._loaded_ms), self._groups.get(member[0])
@@ -43,7 +43,7 @@ class _Shard:
         return is_alive
 
     def ageing_timers(self) -> dict[Hashable, float]:
-        """The delays of the timers that would remove no member that is alive."""
+        """Return the remaining delays of the timers that can be shortened without removing a live member."""
         return {key: delay_ms for key, delay_ms in self.timers.delays_ms().items() if not self._is_kept(key)}
 
     def _is_kept(self, key: Any) -> bool:
@@ -63,7 +63,7 @@ def _shards(inside: NodeContext) -> list[_Shard]:
 
 
 def members(inside: NodeContext) -> Work[dict[MemberKey, bool]]:
-    """All members, and whether each is alive."""
+    """Return, for each member of this broker's groups, whether it is alive."""
     found: dict[MemberKey, bool] = {}
     for shard in _shards(inside):
         found |= {member: bool(shard.is_alive(member)) for member in shard.members}
@@ -72,7 +72,7 @@ def members(inside: NodeContext) -> Work[dict[MemberKey, bool]]:
 
 
 def check_known(inside: NodeContext, by_ms: int) -> Work[None]:
-    """Raises NotYet while a member whose session would end may still be looking for its new coordinator."""
+    """Raise NotYet while a member that `by_ms` would expire may still be looking for its new coordinator."""
     waiting, now_ms = inside.singleton(MemberTracker).waiting(), inside.broker.clock.monotonic_ms()
     for active in inside.broker.groups.runtime.active:
         if active.shard.groups and now_ms < active.loaded_ms + SILENCE_MS:
@@ -85,7 +85,7 @@ def check_known(inside: NodeContext, by_ms: int) -> Work[None]:
 
 
 def next_deadline_ms(inside: NodeContext) -> Work[float]:
-    """The time until the first timer fires that `age` makes older."""
+    """Return the time until the first of the timers that `age` shortens."""
     first_ms = math.inf
     for shard in _shards(inside):
         first_ms = min((first_ms, *shard.ageing_timers().values()))
@@ -101,6 +101,6 @@ def age(inside: NodeContext, by_ms: int) -> Work[None]:
 
 
 def check_fired(inside: NodeContext) -> None:
-    """Raises NotYet while a timer is due."""
+    """Raise NotYet while a group timer is due but has not fired."""
     if any(active.driver.timers.has_due() for active in inside.broker.groups.runtime.active):
         raise NotYet(f"broker {inside.broker.node_id} is removing members")

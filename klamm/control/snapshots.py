@@ -1,7 +1,8 @@
-"""The controls `snapshot` and `restore`.
+"""The `snapshot` and `restore` controls.
 
-A snapshot is a copy of the disks of all nodes, from one moment. `restore` kills the nodes and starts them on copies of
-that. Their clients are held meanwhile, as they remember what the nodes have forgotten: see `restore_fixups.py`.
+A snapshot is a copy of all nodes' in-memory disks, taken at one moment. `restore` kills the nodes and starts them on
+copies of these disks. Client requests are held meanwhile, because clients remember state that the nodes have just lost:
+see `restore_fixups.py`.
 """
 
 from __future__ import annotations
@@ -38,14 +39,14 @@ if TYPE_CHECKING:
 
 
 class NodeInMemory(Node, Protocol):
-    """What `NodeInProcess` has besides. `node`: that of its last start."""
+    """The further attributes of a `NodeInProcess` that snapshots need. `node` is the server of its latest run."""
 
     disk: MemoryDisk
     node: Server
 
 
 class Snapshot(NamedTuple):
-    """`disks` are by node, and never used themselves."""
+    """One snapshot. `disks` is keyed by node id. A restore uses copies, so the snapshot can be restored again."""
 
     disks: Mapping[int, MemoryDisk]
     image: MetadataImage
@@ -53,7 +54,7 @@ class Snapshot(NamedTuple):
 
 
 class Snapshots:
-    """Those of a cluster. The id of the first one is 1. `epochs`: the highest leader epochs that clients may know."""
+    """The snapshots of a cluster, numbered from 1. `epochs` has the highest leader epochs that clients may know."""
 
     def __init__(self) -> None:
         self.taken: list[Snapshot] = []
@@ -64,7 +65,7 @@ async def snapshot(order: ControlCall) -> dict[str, Any]:
     nodes = await _nodes_in_memory(order, "snapshot")
 
     async def take() -> Snapshot:
-        """In one turn of the event loop, in which no node does anything."""
+        """Copy the disks without awaiting, so that no node changes anything in between."""
         if down := [node.serving.node_id for node in nodes if not node.is_ready]:
             raise ControlError(CONFLICT, f"node {down[0]} is not running: a snapshot needs all nodes")
         _check_transactions(nodes)
@@ -130,7 +131,7 @@ async def restore(order: ControlCall, *, id: int, details: bool = False) -> dict
 async def _start_stopped(order: ControlCall, stopped: Sequence[Node]) -> None:
     """Start the stopped nodes on their own data, because only they know some sequences, epochs, members and schema ids.
 
-    Their clients are held, so the transactions that the outage has left open are aborted.
+    Client requests are held, so transactions that the outage has left open cannot finish. They are aborted.
     """
     order.waits_for("the stopped nodes are starting")
     await _start_all(order.cluster, stopped)
@@ -140,7 +141,7 @@ async def _start_stopped(order: ControlCall, stopped: Sequence[Node]) -> None:
 
 
 async def _drain(order: ControlCall) -> None:
-    """Give open transactions half of the timeout to end, so that the control has the other half."""
+    """Give open transactions half of the timeout to finish. The rest of the control needs the other half."""
     await drain_transactions(order, 500 * order.timeout_s, math.inf)
 
 
@@ -156,7 +157,7 @@ async def _await_no_transaction(order: ControlCall, nodes: Sequence[NodeInMemory
 async def _end_all(
     order: ControlCall, nodes: Sequence[NodeInMemory], connections: ClientConnections
 ) -> restore_fixups.Known:
-    """Kill all nodes, and return what they knew."""
+    """Kill all nodes, and return their last state."""
     watchers: list[sequences.BrokerSequences] = await order.cluster.run_on_running_brokers(sequences.watcher)
 
     async def attempt() -> dict[str, Transaction]:
@@ -172,7 +173,7 @@ async def _end_all(
 
 
 async def _nodes_in_memory(order: ControlCall, control: str) -> list[NodeInMemory]:
-    """Raises ControlError unless the whole cluster is in the memory of this process."""
+    """Return all nodes. Raises ControlError unless they all run in this process and have their data in memory."""
     for node_id, node in order.cluster.nodes.items():
         disk = getattr(node, "disk", None)
         if not isinstance(disk, MemoryDisk):
@@ -193,7 +194,7 @@ def _latest_image(nodes: Sequence[NodeInMemory]) -> MetadataImage:
 
 
 def _check_transactions(nodes: Sequence[NodeInMemory]) -> None:
-    """Raises ControlError if one is open, and NotYet or KafkaError if that is not known or one is ending."""
+    """Raise ControlError if a transaction is open, and a retriable error if one is completing or not loaded yet."""
     brokers = _brokers(nodes)
     if any(broker.has_transactions and broker.transactions.runtime.is_loading for broker in brokers):
         raise KafkaError(errors.COORDINATOR_LOAD_IN_PROGRESS)
@@ -205,7 +206,7 @@ def _check_transactions(nodes: Sequence[NodeInMemory]) -> None:
 
 
 async def _start_all(cluster: ControlledCluster, nodes: Sequence[Node]) -> None:
-    """Together, as each needs the quorum. Raises ControlError."""
+    """Start the nodes concurrently, because each needs the quorum. Raises ControlError."""
     try:
         async with asyncio.TaskGroup() as starts:
             for node in nodes:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 TIMEOUT_S: Final = 10.0
 _LAST_STEP_S: Final = 2.0
-"""A step that began in time may end so much later."""
+"""The extra time for a step that began before the deadline."""
 
 
 class Row(NamedTuple):

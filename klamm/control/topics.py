@@ -1,4 +1,8 @@
-"""The control `create_topic`. Connected clients create a topic again as soon as it is gone, so it replaces theirs."""
+"""The `create_topic` control.
+
+After a reset, connected clients auto-create their topics at once. `create_topic` then takes over such a topic instead
+of failing because it exists.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ from klamm.tuples import NamedTuple
 
 
 class NewTopic(NamedTuple):
-    """-1 is the broker's default."""
+    """A topic to create. -1 selects the broker's default."""
 
     name: str
     partitions: int = -1
@@ -25,7 +29,7 @@ class NewTopic(NamedTuple):
 
 
 class Deleted:
-    """`names`: those of the topics that resets have deleted."""
+    """The names of the topics that resets have deleted, and that clients may have auto-created since."""
 
     def __init__(self) -> None:
         self.names: set[str] = set()
@@ -52,7 +56,10 @@ async def create_topic(
 
 
 async def create(order: ControlCall, new: NewTopic) -> None:
-    """Raises KafkaError: TOPIC_ALREADY_EXISTS unless a client has only had it created, empty, after a reset."""
+    """Create a topic, or take over an empty one that a client has auto-created after a reset.
+
+    Raises KafkaError, for example TOPIC_ALREADY_EXISTS for any other existing topic.
+    """
 
     async def attempt() -> None:
         try:
@@ -88,7 +95,10 @@ def _is_automatic(inside: NodeContext, name: str) -> Work[bool]:
 
 
 def _replace(inside: NodeContext, new: NewTopic) -> Work[bool]:
-    """Make the topic the wanted one, unless it has records. It keeps its id if possible, as clients know that."""
+    """Change an auto-created topic to match `new`. Return False if it already has records.
+
+    The topic is altered instead of recreated where possible, because clients already know its topic id.
+    """
     known = (yield from inside.run(topics.list_topics([new.name])))[0].partitions
     ends = yield from inside.run(offsets.list_offsets([(new.name, row.index) for row in known], offsets.LATEST))
     if any(end.offset for end in ends.values()):

@@ -1,6 +1,6 @@
-"""The control `wait`. Each kind has an attempt that raises NotYet with what it saw.
+"""The `wait` control. Each kind of wait repeats a check that raises NotYet with what it observed.
 
-A wait that cannot tell whether its condition holds keeps waiting, and its timeout says why: a false success would let a
+A wait that cannot tell whether its condition holds keeps waiting, and its timeout says why. A false success would let a
 test pass that has checked nothing.
 """
 
@@ -31,7 +31,7 @@ from klamm.tuples import NamedTuple
 
 _KINDS: Final = "group [members] [topic], group lag [topic], topic [records], fault [hits]"
 _COUNTED_MAX: Final = 10_000
-"""So many records of a lag are read and counted, beyond what is awaited."""
+"""Counting a partition's lag stops this many records beyond the allowed lag."""
 
 
 async def wait(
@@ -60,7 +60,7 @@ async def wait(
 
 
 async def _existing(attempt: Awaitable[dict[str, Any]]) -> dict[str, Any]:
-    """A group may come into being during the wait."""
+    """Await `attempt`, and turn GROUP_ID_NOT_FOUND into NotYet, because the group may be created during the wait."""
     try:
         return await attempt
     except KafkaError as error:
@@ -70,7 +70,7 @@ async def _existing(attempt: Awaitable[dict[str, Any]]) -> dict[str, Any]:
 
 
 async def _partitions_anywhere(order: ControlCall, topics: Collection[str]) -> set[TopicPartition]:
-    """Return the partitions of these topics that any broker knows. The others' metadata may be older."""
+    """Return the partitions of these topics that any broker knows, because some brokers may have stale metadata."""
     return set().union(*await order.run_on_brokers(_known_partitions, sorted(topics))) if topics else set()
 
 
@@ -106,9 +106,10 @@ def _subscribed(inside: NodeContext, group_id: str) -> Work[set[TopicPartition]]
 
 
 class _Stable(NamedTuple):
-    """`unplaced`: the client ids and partitions of members that have no committed offset in the log.
+    """A stable group, as its coordinator sees it.
 
-    `awaited`: the partitions that the members must have. All of them are assigned.
+    `unplaced` has the (client id, partition) pairs without a valid committed offset. `awaited` has the partitions that
+    the members must own; all of them are assigned.
     """
 
     shown: dict[str, Any]
@@ -169,10 +170,10 @@ async def _check_fetched(order: ControlCall, group_id: str, stable: _Stable) -> 
 def _not_fetched(
     group_id: str, unplaced: set[tuple[str, TopicPartition]], fetched: Counter[Reading], readers: Counter[Reading]
 ) -> tuple[set[TopicPartition], set[str]]:
-    """Return the partitions that the group may not have fetched, and the groups whose fetches could be taken for its.
+    """Return the partitions that the group may not have fetched, and the other groups that make this ambiguous.
 
-    A fetch whose group is unknown can be that of any member with its client id and partition. Such fetches only prove
-    something if there is one for each of these members.
+    A fetch on a connection with an unknown group could come from any member with that client id and partition. Such
+    fetches prove something only if there are as many of them as there are such members.
     """
     others: dict[tuple[str, TopicPartition], Counter[str]] = {key: Counter() for key in unplaced}
     for reader, count in readers.items():
@@ -189,7 +190,7 @@ def _not_fetched(
 
 @per_engine
 def _shared(inside: NodeContext, group_id: str) -> Work[list[TopicPartition]]:
-    """The partitions of a share group whose first offset this broker has chosen."""
+    """Return the partitions for which this broker has loaded the share group's start offset."""
     yield
     known = inside.broker.shares.partitions if inside.broker.has_shares else []
     loaded = [each.partition for each in known if each.key.group_id == group_id and each.is_loaded]
@@ -283,7 +284,7 @@ async def _check_lag(order: ControlCall, group_id: str, allowed: int, topic: str
         topics = {topic}
     if partitions := await _partitions_anywhere(order, topics):
         return await on_coordinator(order, group_id, _lag, allowed, partitions)
-    await on_coordinator(order, group_id, _topics_read)  # a missing group is the better explanation
+    await on_coordinator(order, group_id, _topics_read)  # report a missing group rather than a missing topic
     lack = f"group {group_id} has neither offsets nor a subscription to a topic that exists"
     raise NotYet(lack if topic is None else f"topic {topic} does not exist")
 
@@ -297,12 +298,12 @@ def _topics_read(inside: NodeContext, group_id: str) -> Work[set[str]]:
 
 def _lag(inside: NodeContext, group_id: str, allowed: int, partitions: set[TopicPartition]) -> Work[dict[str, Any]]:
     kind = yield from _group_type(inside, group_id)
-    # Offsets come first: a consumer that writes to one of its own topics does so before it commits.
+    # Read the offsets before the log ends: a consumer that writes to its own input topic does so before it commits.
     committed = yield from inside.run(groups.committed_offsets(group_id, kind))
     lags = yield from inside.run(lags_of(sorted(partitions), committed, allowed + _COUNTED_MAX))
     if kind == groups.SHARE:
-        # Members acknowledge records after the group's offset. The coordinator's count ends at the high watermark, so
-        # it is read again: that may have passed further records since.
+        # Share consumers also acknowledge records beyond the start offset, so use the coordinator's own lag. That lag
+        # ends at the high watermark, which may have advanced since the first read, so read it again.
         later = yield from inside.run(groups.committed_offsets(group_id, kind))
         for one in lags.keys() & committed.keys() & later.keys():
             if (first := committed[one].lag) is not None and (second := later[one].lag) is not None:
@@ -329,7 +330,7 @@ def _partitions(inside: NodeContext, topic: str) -> Work[list[TopicPartition]]:
 
 
 class _Counted(NamedTuple):
-    """How far a topic has been read."""
+    """The progress of counting a topic's records, kept between attempts."""
 
     topic_id: bytes = b""
     positions: Mapping[TopicPartition, int] = {}

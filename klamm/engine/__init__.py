@@ -1,5 +1,5 @@
-"""Apache Kafka as the engine of a cluster: its jars, its nodes as processes or containers, and controls on them.
+"""Runs Apache Kafka in place of klamm's nodes, so that the same tests and controls work on real Kafka.
 
-`installation.py` finds Kafka, and `process.py` runs a node on a `Machine`. For a cluster, begin with `runner.py`;
-`node_context.py` is the side of the controls. Nothing here is imported unless Kafka is asked for.
+`installation.py` finds Kafka's jars, and `process.py` runs one node on a `Machine`. For a whole cluster, begin with
+`runner.py`. `node_context.py` implements the controls. This package is imported only if a test asks for Kafka.
 """

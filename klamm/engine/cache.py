@@ -1,6 +1,6 @@
-"""The cache of what is downloaded or compiled, and sets of jars in it that Maven resolves.
+"""The cache directory for downloads and build results, and the sets of jars that Maven resolves into it.
 
-A set is complete or absent: it is resolved in a temporary folder, which is then renamed.
+A set of jars is either complete or absent, because it is resolved into a temporary directory that is then renamed.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ _STAMP: Final = "pom.sha256"
 
 
 class MissingTool(RuntimeError):
-    """A program that is needed is not installed."""
+    """A required program is not installed."""
 
 
 def cache_dir() -> Path:
-    """`$KLAMM_CACHE`, or `.cache` in a checkout of klamm, or the user's cache directory."""
+    """Return the cache directory: `$KLAMM_CACHE`, else `.cache` in a checkout of klamm, else `~/.cache/klamm`."""
     root = Path(__file__).resolve().parents[2]
     own = root / ".cache" if (root / "compat" / "harness").is_dir() else Path.home() / ".cache" / "klamm"
     path = Path(os.environ.get("KLAMM_CACHE") or own).resolve()
@@ -37,7 +37,7 @@ def cache_dir() -> Path:
 
 
 def program(name: str) -> str:
-    """The full path of a program; MissingTool when there is none."""
+    """Return the full path of a program. Raises MissingTool if it is not on the PATH."""
     if found := shutil.which(name):
         return found
     raise MissingTool(f"{name} is not installed (not on the path)")
@@ -45,7 +45,9 @@ def program(name: str) -> str:
 
 @contextmanager
 def cache_lock(name: str) -> Iterator[None]:
-    """Only one process at a time makes the cache entry `name`: pytest-xdist workers ask for it together."""
+    """Lock the cache entry `name` against other processes, such as pytest-xdist workers that need it at the
+    same time.
+    """
     with open(cache_dir() / f"{name}.lock", "w") as lock:
         while not SYSTEM.lock_file(lock.fileno()):
             time.sleep(_LOCK_PAUSE_S)
@@ -53,7 +55,7 @@ def cache_lock(name: str) -> Iterator[None]:
 
 
 def resolved(name: str, pom: bytes) -> list[Path]:
-    """The jars that `pom` depends on, kept under `name`. RuntimeError if they are not there and Maven fails."""
+    """Return the jars that `pom` depends on, cached under `name`. Raises RuntimeError if Maven is needed and fails."""
     place = cache_dir() / name
     with cache_lock(name):
         if not is_resolved(name, pom):
@@ -80,8 +82,8 @@ def _resolve(pom: bytes, place: Path) -> None:
         file.write_bytes(pom)
         try:
             done = subprocess.run(
-                # -U: a release that was not out an hour ago is looked for again.
-                # By default Maven only warns of a wrong checksum.
+                # -U retries a release that Maven has cached as missing. Without --strict-checksums, a wrong checksum is
+                # only a warning.
                 [maven, "-B", "-q", "-U", "--strict-checksums", "-f", str(file), *goals,
                  f"-DoutputDirectory={fresh}", "-DincludeScope=runtime"],
                 stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=_MAVEN_TIMEOUT_S, check=False,

@@ -1,4 +1,4 @@
-"""Which Kafka a test has asked for, and the arguments of a cluster that Kafka cannot follow."""
+"""Parses a test's choice of Kafka release and provider, and finds the cluster options that Kafka does not support."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ NO_FAULTS_IN_TLS: Final = "fault rules are not offered with Kafka and TLS: the p
 
 
 class KafkaChoice(NamedTuple):
-    """`release`: as the user wrote it; "" for any. `home`: the directory of an installation, or ""."""
+    """The Kafka that a test asks for. `release` is as the user wrote it, and `home` is an installation directory.
+
+    Both are empty if they were not given.
+    """
 
     release: str = ""
     provider: str = AUTO
@@ -27,13 +30,16 @@ class KafkaChoice(NamedTuple):
 
 
 def merged(given: Mapping[str, Any], defaults: Mapping[str, Any]) -> dict[str, Any]:
-    """`provider` and `kafka_home` are one choice: either of them replaces both defaults."""
+    """Merge engine arguments with their defaults. Giving `provider` or `kafka_home` discards the defaults of both."""
     replaced = {"provider", "kafka_home"} if given.keys() - {"engine"} else ()
     return {**{name: value for name, value in defaults.items() if name not in replaced}, **given}
 
 
 def kafka_choice(given: Mapping[str, Any], defaults: Mapping[str, Any]) -> KafkaChoice | None:
-    """From the arguments `engine`, `provider` and `kafka_home`. None for klamm. Raises ValueError."""
+    """Parse the arguments `engine`, `provider` and `kafka_home`.
+
+    Return None if the engine is klamm. Raises ValueError.
+    """
     values = merged(given, defaults)
     engine, provider, home = values.get("engine", "klamm"), values.get("provider", AUTO), values.get("kafka_home")
     name, dash, release = str(engine).strip().lower().partition("-")
@@ -55,7 +61,7 @@ def kafka_choice(given: Mapping[str, Any], defaults: Mapping[str, Any]) -> Kafka
 
 
 def not_offered(spec: ClusterSpec) -> str:
-    """Why Kafka cannot be this cluster; "" if it can."""
+    """Return the reason why Kafka cannot run this cluster, or "" if it can."""
     from klamm.metadata.features import KRAFT_VERSION
     from klamm.presets.preset import CLIENT_TLS, TLS, parse_kinds
     from klamm.server.config.sources.local_cluster import RESERVED
@@ -67,7 +73,7 @@ def not_offered(spec: ClusterSpec) -> str:
     for name, value in spec.settings.items():
         if name.startswith("klamm.") and (name, value.strip().lower()) != (LENIENT, "false"):
             return f"the setting {name} is not offered with Kafka: it is klamm's"
-        if name in RESERVED and spec.brokers is None:  # several nodes of klamm refuse it, too
+        if name in RESERVED and spec.brokers is None:  # klamm refuses it too, with `brokers`
             return f"the setting {name} is not offered with Kafka: klamm chooses ids, listeners and directories"
     if spec.data_dir and spec.features.get(KRAFT_VERSION):
         return f"{KRAFT_VERSION} 1 is not offered with Kafka and data_dir: the controllers get new ports at each start"

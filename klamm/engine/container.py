@@ -1,7 +1,7 @@
-"""A container of the image apache/kafka, started by testcontainers, as the machine of all nodes of a cluster.
+"""Runs all Kafka nodes of a cluster in one apache/kafka container, which testcontainers starts.
 
-Only its Java, its jars and its shell are used, so a node is formatted and started as on this machine, and the nodes
-reach each other on the loopback interface. Directories and ports are the same inside and outside.
+Only the image's Java, jars and shell are used. So a node is formatted and started as it would be on the host, and the
+nodes reach each other over loopback. Paths and ports are the same inside and outside the container.
 """
 
 from __future__ import annotations
@@ -25,7 +25,8 @@ IMAGE: Final = "apache/kafka"
 _JARS: Final = Path("/opt/kafka/libs/*")
 _LOOPBACK: Final = "127.0.0.1"
 _UNTIL_ABANDONED: Final = 'while rm "$0"; do sleep 10; done'
-"""The first process of the container. Its owner creates the file again and again, so it ends soon after that."""
+"""The container's main process. It exits once klamm stops recreating the file, so the container cannot outlive klamm.
+"""
 _RENEW_S: Final = 1.0
 _LOGGED: Final = 'echo $$ > "$0.pid"; exec "$@" >> "$0" 2>&1'
 _POLL_S: Final = 0.05
@@ -33,7 +34,7 @@ _KILLED: Final = 137
 
 
 def engine_is_missing() -> str:
-    """Why there can be no containers; "" if there can."""
+    """Return the reason why containers cannot be started, or "" if they can."""
     if sys.platform == "win32":
         return "a container cannot have the paths of Windows"
     try:
@@ -59,7 +60,10 @@ def _engine_errors() -> Iterator[None]:
 
 
 class Container(Machine):
-    """Has `directories`, and publishes `ports` on 127.0.0.1. All methods raise RuntimeError if the engine fails."""
+    """A container that mounts `directories` and publishes `ports` on 127.0.0.1.
+
+    All methods raise RuntimeError if the container engine fails.
+    """
 
     is_local = False
 
@@ -88,7 +92,7 @@ class Container(Machine):
 
     def _start(self, directory: Path) -> None:
         with _engine_errors():
-            # The files must belong to this user, who is root in the containers of an engine that runs as that user.
+            # New files must belong to the current user. With a rootless engine, that user is root inside the container.
             is_rootless = "name=rootless" in (self._client.info().get("SecurityOptions") or ())
             owner = directory.stat()
             self._container.with_kwargs(
@@ -110,7 +114,9 @@ class Container(Machine):
                 self._is_wanted.touch()
 
     def settings(self, given: Mapping[str, str]) -> Mapping[str, str]:
-        """A published port does not lead to the container's loopback interface."""
+        """Return the settings with listeners bound to all interfaces, because a published port cannot reach
+        loopback.
+        """
         advertised = given["listeners"].split(",")
         if not releases.has_dynamic_quorum(self.installation.release):
             advertised = [each for each in advertised if not each.startswith(given["controller.listener.names"])]
@@ -122,7 +128,7 @@ class Container(Machine):
         }
 
     def run(self, command: Sequence[str], timeout_s: float) -> tuple[int, str]:
-        """The engine's client has a timeout of its own."""
+        """Run a command in the container. `timeout_s` is unused, because the Docker client has its own timeout."""
         with _engine_errors():
             status, output = self._container.exec(list(command))
         return status, output.decode(errors="replace")
@@ -137,7 +143,7 @@ class Container(Machine):
         return _Executed(self, run, pid_file)
 
     def status_of(self, run: str) -> int | None:
-        """The exit status of a command that `spawn` has started; None while it runs."""
+        """Return the exit status of a command that `spawn` has started, or None while it is running."""
         try:
             with _engine_errors():
                 state = self._client.api.exec_inspect(run)
@@ -150,15 +156,15 @@ class Container(Machine):
         if not self._is_closed.is_set():
             self._is_closed.set()
             atexit.unregister(self.close)
-            with contextlib.suppress(RuntimeError), _engine_errors():  # it has ended, or will by itself
+            with contextlib.suppress(RuntimeError), _engine_errors():  # it has exited, or will soon
                 if self._container.status != "not_started":
-                    self._container.get_wrapped_container().kill()  # podman's removal would wait for SIGTERM
+                    self._container.get_wrapped_container().kill()  # removing it with podman would wait for SIGTERM
             with contextlib.suppress(RuntimeError), _engine_errors():
                 self._container.stop()
 
 
 class _Executed:
-    """A `Process` in a container. Its `pid` is 0: this machine may have no such process."""
+    """A `Process` in a container. Its `pid` is 0, because the process may not exist on the host."""
 
     def __init__(self, container: Container, run: str, pid_file: Path) -> None:
         self.pid = 0

@@ -1,4 +1,4 @@
-"""The controls of a cluster of Kafka nodes: which of them it offers, and how it settles."""
+"""The `ControlledCluster` for Kafka nodes: which controls it supports, and how it waits for metadata."""
 
 from __future__ import annotations
 
@@ -29,14 +29,17 @@ LACKING: Final = {
     "rebalance": "it has no request for that",
     "events": "it does not show the history of a group",
 }
-"""The controls that Kafka cannot offer, with the reason."""
+"""The controls that Kafka does not support, with the reason."""
 _BEGIN_S: Final = 30.0
 _MARK: Final = {quotas.CLIENT_ID: "klamm-node-settle"}
 _RATE: Final = "producer_byte_rate"
 
 
 class ControlledKafka(ControlledCluster):
-    """`is_encrypted`: the proxies cannot read. `began_ms`: the report has nothing from before."""
+    """A cluster of Kafka nodes under control.
+
+    With `is_encrypted`, the fault proxies cannot read requests. The report omits everything before `began_ms`.
+    """
 
     may_have_children = False
     slowness = 3
@@ -72,9 +75,10 @@ class _KafkaOrder(ControlCall):
     cluster: ControlledKafka
 
     async def wait_for_metadata(self) -> None:
-        """Kafka does not show how far a broker has applied the metadata, so a quota is set and removed as a mark.
+        """Wait until all brokers have applied the latest metadata.
 
-        A broker that shows the second change has done all that the first one and those before it demand.
+        Kafka does not expose a broker's metadata offset, so this sets a marker quota and removes it again. A broker
+        that shows the removal has completely applied the first change and everything before it.
         """
         async with self.cluster.settling:
             for rate in (float(self.cluster.clock.time_ms()), None):
@@ -83,7 +87,7 @@ class _KafkaOrder(ControlCall):
                 await self.retry(partial(self.run_on_brokers, _check_mark, rate))
 
     async def require_all_brokers(self, *, includes_stopped: bool = False) -> None:
-        """No other broker knows the secret of the nodes."""
+        """Do nothing: no foreign broker can join, because it lacks the nodes' secret."""
 
 
 def _mark(inside: NodeContext, rate: float | None) -> Work[None]:

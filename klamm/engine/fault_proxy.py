@@ -1,4 +1,4 @@
-"""The proxy in front of a Kafka broker. It applies fault rules, and notes what controls cannot ask Kafka."""
+"""The proxy in front of a Kafka broker. It applies fault rules, and records what controls cannot query from Kafka."""
 
 from __future__ import annotations
 
@@ -38,12 +38,15 @@ _MISSES_MAX: Final = 20
 
 class _AdvertisedProxy(Proxy):
     def local_address(self, link: Link, address: Address) -> Address:
-        """Kafka advertises the proxies."""
+        """Return the address unchanged, because Kafka itself advertises the proxies."""
         return address
 
 
 class FaultProxy:
-    """A `Watcher`. `names`: those of all brokers. Times are those of the monotonic clock."""
+    """Runs the proxy of one broker, and watches its traffic as a `Watcher`.
+
+    All brokers share the topic id lookup `names`. Times are on the monotonic clock.
+    """
 
     def __init__(self, node_id: int, port: int, broker_port: int, clock: Clock, names: TopicNames) -> None:
         self._node_id, self._clock, self._names = node_id, clock, names
@@ -57,7 +60,7 @@ class FaultProxy:
         )  # fmt: skip
         self.failures: deque[Row] = deque(maxlen=_KEPT)
         self.assigned_ms: dict[str, int] = {}
-        """Group -> when one of its members last got its partitions."""
+        """Group id -> the last time that a member received an assignment."""
         self.generations: dict[str, int] = {}
         self.consumers = ConsumerNotes()
         self.shared: defaultdict[str, set[TopicPartition]] = defaultdict(set)
@@ -66,9 +69,9 @@ class FaultProxy:
         """Open connection -> the topics that its Metadata requests allow the broker to create."""
         self._links: dict[int, WatchedLink] = {}
         self._members: dict[MemberKey, int] = {}
-        """With the connection of their last request, while that is open."""
+        """The connection of each member's last request, while that connection is open."""
         self._fetches: dict[int, tuple[str, list[TopicPartition], float]] = {}
-        """Connection -> the client id, the partitions and the time of its last Fetch, unless that has failed."""
+        """Connection -> the client id, partitions and time of its last Fetch, unless that Fetch failed."""
         self._misses: dict[Rule, tuple[dict[str, None], dict[str, None]]] = {}
 
     # -- for the controls --
@@ -81,7 +84,10 @@ class FaultProxy:
         self._faults.pause(api_keys)
 
     def look(self, rule_ids: Sequence[int]) -> list[tuple[int, int, list[str], list[str]]]:
-        """For each rule: its hits that lack Kafka's response, and requests of its APIs and others that it missed."""
+        """Return a tuple for each rule: its id, its hits that await Kafka's response, and two lists of missed requests.
+
+        The first list has requests of the rule's APIs, and the second has other requests.
+        """
         pending = Counter(each.rule for link in self._links.values() for each in link.pending)
         return [
             (rule.id, pending[rule] * (rule.side == rules.RESPONSE), list(near), list(others))
@@ -117,7 +123,7 @@ class FaultProxy:
 
     def on_request(self, link: WatchedLink, exchange: Exchange) -> None:
         if exchange.api_key in (apis.FETCH, apis.SHARE_FETCH) and (request := exchange.decoded_request()) is not None:
-            # Always, as a later rule needs the partitions of a session that has begun before it.
+            # Track fetch sessions even without rules, because a later rule needs the partitions of older sessions.
             whole = self._faults.rules.sessions.whole(link.id, request)
             partitions = [(each.topic or "", each.partition or 0) for each in items_of(whole, self._names)]
             if exchange.api_key == apis.FETCH and (exchange.rule is None or exchange.rule.side == rules.RESPONSE):

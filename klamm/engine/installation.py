@@ -23,14 +23,16 @@ _JAVA_TIMEOUT_S: Final = 60
 @dataclass(frozen=True)
 class Installation:
     release: str
-    """With the patch, such as "4.4.0"."""
+    """The full version, such as "4.4.0"."""
     jars: tuple[Path, ...]
     program: str
     """The path of `java`."""
 
     @classmethod
     def at(cls, path: str | os.PathLike[str]) -> Installation:
-        """A distribution of Kafka, or a folder of jars. Raises ValueError, also if Java is missing or too old."""
+        """Use an unpacked Kafka distribution or a directory of jars. Raises ValueError, also if Java is missing or too
+        old.
+        """
         home = Path(path).expanduser().absolute()
         if not home.is_dir():
             raise ValueError(f"{home} is not a directory: name an unpacked distribution of Kafka, or a folder of jars")
@@ -44,7 +46,7 @@ class Installation:
 
     @classmethod
     def of_release(cls, release: str = KAFKA_VERSION) -> Installation:
-        """A release such as "4.1" or "4.1.2" from the cache; Maven gets it the first time. Raises ValueError."""
+        """Use a release such as "4.1" or "4.1.2" from the cache. Maven downloads it on first use. Raises ValueError."""
         version = releases.version_of(release)
         java = java_for(version)
         try:
@@ -65,7 +67,9 @@ class Installation:
         self, main_class: str, *arguments: str, log4j: Path | None = None, heap: str = "512m",
         options: Sequence[str] = (),
     ) -> list[str]:  # fmt: skip
-        """The command that runs a class. `log4j`: a file with `log4j_settings`; `options`: for the JVM."""
+        """Return the command that runs a Java class. `log4j` is a file from `log4j_settings`; `options` are JVM
+        options.
+        """
         if log4j is not None:
             name = "log4j2.configurationFile" if releases.has_log4j2(self.release) else "log4j.configuration"
             options = [*options, f"-D{name}={log4j.absolute().as_uri()}"]
@@ -74,7 +78,7 @@ class Installation:
 
 
 def server_jars(version: str) -> list[Path]:
-    """From the cache. Raises RuntimeError if they are not there and Maven fails."""
+    """Return the server's jars from the cache. Raises RuntimeError if Maven is needed and fails."""
     return resolved(*_jar_set(version))
 
 
@@ -83,7 +87,10 @@ def _jar_set(version: str) -> tuple[str, bytes]:
 
 
 def log4j_settings(target: str, level: str, release: str = KAFKA_VERSION, **levels: str) -> str:
-    """Properties that log to SYSTEM_OUT or SYSTEM_ERR. `levels`: those of single loggers, with _ for a dot."""
+    """Return a log4j configuration that logs to `target`, SYSTEM_OUT or SYSTEM_ERR.
+
+    `levels` sets single loggers, with underscores for dots: `org_apache_kafka="warn"`.
+    """
     pattern = "[%d] %p %m (%c)%n"
     if releases.has_log4j2(release):
         lines = [
@@ -111,7 +118,7 @@ def log4j_settings(target: str, level: str, release: str = KAFKA_VERSION, **leve
 
 
 def java_for(version: str) -> str:
-    """The `java` that Kafka's scripts would take. Raises ValueError if it cannot run that version of Kafka."""
+    """Return the `java` that Kafka's scripts would use. Raises ValueError if it cannot run that version of Kafka."""
     needed = 17 if releases.numbers_of(version) >= (4, 0) else 8
     home = os.environ.get("JAVA_HOME")
     java = shutil.which("java", path=os.path.join(home, "bin") if home else None)

@@ -12,7 +12,7 @@ from klamm.system.processes import spawn_server
 
 
 class Process(Protocol):
-    """What `subprocess.Popen` has, too."""
+    """The part of `subprocess.Popen` that is needed to manage a JVM."""
 
     pid: int
 
@@ -26,7 +26,10 @@ class Process(Protocol):
 
 
 class Machine:
-    """This machine. Paths and ports are the same on every machine."""
+    """Runs JVMs on the local machine.
+
+    The subclass `Container` runs them in a container, with the same paths and ports.
+    """
 
     is_local = True
 
@@ -34,11 +37,11 @@ class Machine:
         self.installation = installation
 
     def settings(self, given: Mapping[str, str]) -> Mapping[str, str]:
-        """The settings with which a node is reached at the addresses that `given` names."""
+        """Return the node settings, adapted so that the node is reachable at the addresses that they name."""
         return given
 
     def run(self, command: Sequence[str], timeout_s: float) -> tuple[int, str]:
-        """The exit status and the output of a command. Raises TimeoutExpired."""
+        """Run a command, and return its exit status and output. Raises TimeoutExpired."""
         done = subprocess.run(
             command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=timeout_s,
             check=False,
@@ -49,4 +52,4 @@ class Machine:
         return spawn_server(command, directory, log)
 
     def close(self) -> None:
-        """Call it when no process is needed any more."""
+        """Release the machine's resources. Call it after the last process has exited."""

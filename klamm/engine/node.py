@@ -1,4 +1,4 @@
-"""A node of Kafka with its proxy, as a `NodeRunner`."""
+"""Runs one Kafka node and its fault proxy, as a `NodeRunner`."""
 
 from __future__ import annotations
 
@@ -39,12 +39,14 @@ _WATCH_S: Final = 0.5
 _WARNING: Final = re.compile(
     r"^\[(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3})\] (?:WARN|ERROR|FATAL) (.*)((?:\n[\w.$]+: .*)?)", re.M
 )
-"""With the first line of its exception."""
+"""Matches a warning or error in Kafka's log, with the first line of its exception."""
 _WARNINGS_BYTES: Final = 200_000
 
 
 async def in_thread(function: Callable[[], R]) -> R:
-    """A cancelled call waits for its thread, so that this starts nothing after the cluster's end."""
+    """Run a function on a thread. If cancelled, still wait for it, so that it starts no process after the cluster
+    stops.
+    """
     running = asyncio.ensure_future(asyncio.to_thread(function))
     try:
         return await asyncio.shield(running)
@@ -76,7 +78,7 @@ class _Process(KafkaProcess):
         if not all(answers_api_versions(each, 1.0) for each in (local.port, local.controller_port) if each):
             return False
         if port:
-            try:  # it may have TLS
+            try:  # only connect: the listener may use TLS
                 socket.create_connection((DEFAULT_HOST, port), 1.0).close()
             except OSError:
                 return False
@@ -84,7 +86,10 @@ class _Process(KafkaProcess):
 
 
 class KafkaNode:
-    """Set `machine` before its start. `front`: None for a controller; clients reach it once the node `is_open`."""
+    """One Kafka node. Set `machine` before starting it.
+
+    `front` is its fault proxy, or None for a controller. The proxy accepts clients once the node `is_open`.
+    """
 
     machine: Machine
     controlled: ControlledKafka
@@ -100,7 +105,7 @@ class KafkaNode:
         self._watching: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        """Raises NodeEnded."""
+        """Start the JVM, and wait until it serves. Raises NodeEnded if it exits first."""
         process = self._process = self._process or _Process(self.planned, self.machine)
         if self.ended.done():
             self.ended = asyncio.get_running_loop().create_future()
@@ -116,7 +121,7 @@ class KafkaNode:
             await self.open()
 
     async def open(self) -> None:
-        """Let clients in."""
+        """Start the proxy, so that clients can connect."""
         self.is_open = True
         if self.front is not None:
             await self.front.proxy.start()
@@ -137,7 +142,7 @@ class KafkaNode:
         return await KafkaNodeContext(self).execute(function, arguments)
 
     async def leave(self) -> None:
-        """Kafka hands over its partitions only when it stops."""
+        """Do nothing: Kafka moves its leaderships only during its shutdown."""
 
     async def stop(self) -> None:
         if (process := self._process) is not None and process.is_running:
@@ -163,7 +168,7 @@ class KafkaNode:
             self._watching.cancel()
 
     def warnings(self) -> list[Row]:
-        """The last ones in its log, also if it is not running."""
+        """Return the latest warnings in the node's log file. The node need not be running."""
         node_id, text = self.serving.node_id, self._process.log_tail(_WARNINGS_BYTES) if self._process else ""
         return [
             {

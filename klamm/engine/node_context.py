@@ -1,8 +1,7 @@
-"""What stands for `klamm.control.node_context.NodeContext` with Kafka: requests to a broker, and the notes of the
-proxies.
+"""The counterpart of `NodeContext` for Kafka. It sends requests to a broker, and reads what the proxies recorded.
 
-The parts of controls that use only operations of `klamm.client` run as they are. Each part that is marked `per_engine`
-has a method of its name here.
+A control's functions run unchanged if they use only `run`. Those that read klamm's internals are marked `per_engine`,
+and have a method with the same name here.
 """
 
 from __future__ import annotations
@@ -50,9 +49,9 @@ R = TypeVar("R")
 
 _REQUEST_S: Final = 10.0
 _RETRY_S: Final = 2.0
-"""Controls repeat their attempts themselves."""
+"""The client retries only briefly, because controls retry whole attempts."""
 _UNSEEN_FETCH_S: Final = 1.0
-"""With TLS no request can be read: a member is taken to have fetched so long after its group was found stable."""
+"""With TLS the proxy cannot see fetches, so members are assumed to have fetched this long after the group is stable."""
 _LEAVE_EPOCH: Final = -1
 _FIND_ONE_KEY: Final = 3
 
@@ -62,7 +61,9 @@ def ask(request: Any, destination: int = ANY_BROKER, newest: int | None = None) 
 
 
 class KafkaNodeContext:
-    """One call of a part of a control, with its own connections. Operations run on threads, all else in the loop."""
+    """The context of one function call, with its own connections. Operations run on threads, the rest in the event
+    loop.
+    """
 
     services: Mapping[str, Any] = {}
 
@@ -101,7 +102,7 @@ class KafkaNodeContext:
             self._client.close()
 
     def run(self, operation: Operation[R]) -> Work[R]:
-        """The result of an operation, with all rights. Raises KafkaError."""
+        """Run an operation of `klamm.client` as a super user, and return its result. Raises KafkaError."""
         result: R = yield lambda: self._run(operation)
         return result
 
@@ -112,7 +113,7 @@ class KafkaNodeContext:
             raise KafkaError(errors.INVALID_REQUEST, str(error)) from None
 
     def _connected(self) -> Client:
-        """Raises ControlError if another cluster has the node's address."""
+        """Return the client, connecting on first use. Raises ControlError if another cluster answers at the address."""
         if self._client is None:
             plan = self._node.plan
             login = node_login(secret_from(plan.environ))
@@ -131,7 +132,7 @@ class KafkaNodeContext:
     # -- topics and leaders --
 
     def is_automatic(self, name: str) -> Work[bool]:
-        """Kafka does not show it. A topic that a client has had created has no settings of its own."""
+        """Guess whether a client auto-created the topic. Kafka does not tell, but such a topic has no configs."""
         found = yield from self.run(topics.list_topics([name]))
         yield from self.run(topics.add_config(found))
         return not found[0].config
@@ -202,7 +203,7 @@ class KafkaNodeContext:
         return max(front.assigned_ms.get(group_id, 0) for front in self._cluster.fronts)
 
     def watch_fetches(self, wait: int, is_on: bool) -> Work[None]:
-        """The proxy always does."""
+        """Do nothing: the proxy always tracks fetches."""
         yield
 
     def observe_consumers(self) -> Work[None]:
@@ -261,7 +262,7 @@ class KafkaNodeContext:
         yield
 
     def counts(self) -> Work[list[tuple[int, int]]]:
-        """No client has come before the rules."""
+        """Return no counts, because clients cannot connect before the rules are installed."""
         yield
         return []
 
@@ -284,7 +285,7 @@ class KafkaNodeContext:
         return {kind: [row for row in rows if row["time"] > since_ms] for kind, rows in seen.items()}
 
     def verdict(self, request: Request) -> Work[Response]:
-        """A cluster with users has no control port."""
+        """Allow every request: with Kafka, only a cluster without authentication can have a control port."""
         from klamm.control.http_api import ALLOWED
 
         yield
@@ -292,19 +293,19 @@ class KafkaNodeContext:
 
 
 def _partitions_read(group: groups.Group, names: set[str]) -> Operation[set[TopicPartition]]:
-    """Those of the topics that exist among `names`, and among the subscriptions of classic members."""
+    """Return the partitions of the existing topics among `names` and the subscriptions of classic members."""
     if group.type == groups.CLASSIC:
         request = DescribeGroupsRequest(groups=[group.group_id])
         (row,) = (yield from send_to_coordinator(group.group_id, request, lambda response: response.groups)).groups
         for member in row.members if row.protocol_type == groups.CONSUMER else ():
-            with contextlib.suppress(ProtocolError):  # it has none during a rebalance
+            with contextlib.suppress(ProtocolError):  # the metadata is empty during a rebalance
                 names.update(ConsumerProtocolSubscription.decode_from(member.member_metadata, 2, 0)[0].topics)
     found = yield FindLeaders(sorted(names))
     return {(name, index) for name, each in found.items() if not isinstance(each, KafkaError) for index in each.leaders}
 
 
 def remove_members(group: groups.Group, members: Sequence[groups.Member]) -> Operation[None]:
-    """Leave a group in the name of its members. They learn of it with their next heartbeat."""
+    """Send leave requests on behalf of the members. They notice with their next heartbeat."""
     rows = [LeaveGroupRequest.MemberIdentity(member_id=each.member_id) for each in members]
     requests: list[Any] = [LeaveGroupRequest(group_id=group.group_id, members=rows)] if rows else []
     if group.type != groups.CLASSIC:

@@ -1,7 +1,8 @@
-"""The settings of the Kafka nodes for a `ClusterSpec`.
+"""Derives the settings of the Kafka nodes from a `ClusterSpec`.
 
-A broker has three ports. Clients know only that of its proxy, which the broker advertises for the listener behind it.
-The third is for other nodes and for the controls, which log in with the secret of the nodes.
+A broker has three ports: its client listener, the fault proxy in front of that listener, and an internal listener. The
+broker advertises the proxy's port to clients. Other nodes and the controls use the internal listener, and log in with
+the nodes' shared secret.
 """
 
 from __future__ import annotations
@@ -36,12 +37,18 @@ _QUICK_GROUPS: Final = {
     f"group.{kind}.": {f"group.{kind}.{name}.interval.ms": "200" for name in ("heartbeat", "min.heartbeat")}
     for kind in ("consumer", "share", "streams")
 }
-"""Shorter timers than Kafka's, those of groups only in the test profile. Each depends on others with its prefix."""
+"""Shorter intervals than Kafka's defaults. Those for groups apply only in the test profile.
+
+Settings with the same prefix constrain each other, so a prefix is skipped if the user has set any of its timers.
+"""
 _TIMERS: Final = ("interval.ms", "timeout.ms")
 
 
 class KafkaPlan(NamedTuple):
-    """`plan.overrides` are all settings of the node. Ports are 0 if it has no such listener."""
+    """How to start one Kafka node.
+
+    `plan.overrides` has all its settings. A port is 0 if the node lacks that listener.
+    """
 
     plan: NodePlan
     cluster_id: str
@@ -50,11 +57,14 @@ class KafkaPlan(NamedTuple):
     client_port: int
     local: LocalNode
     format_arguments: Sequence[str] | None
-    """None if its data directory is formatted."""
+    """The arguments for `kafka-storage format`, or None if the data directory is already formatted."""
 
 
 def plan_kafka(spec: ClusterSpec, ports: Ports, hidden: Ports, directory: Path) -> tuple[ClusterPlan, list[KafkaPlan]]:
-    """`ports` gets those of the proxies, and `hidden` Kafka's. Raises ValueError, OSError."""
+    """Plan the Kafka nodes. The proxies' ports are reserved in `ports`, and Kafka's own in `hidden`.
+
+    Raises ValueError or OSError.
+    """
     refuse_reserved(spec.settings)
     ids = node_ids(spec.brokers or 1, spec.controllers)
     check_ports("port", spec.port or 0, spec.brokers or 1)
@@ -87,14 +97,14 @@ def plan_kafka(spec: ClusterSpec, ports: Ports, hidden: Ports, directory: Path) 
             settings["advertised.listeners"] = ",".join(listeners if is_dynamic else listeners[:2])
         plan = NodePlan(KAFKA, "", [], {VARIABLE: secret}, settings, node_id=node.node_id, roles=node.roles)
         plan = plan._replace(address_for_nodes=internal)
-        plan.config()  # Kafka would ignore a setting with a wrong name
+        plan.config()  # validates the settings: Kafka would ignore a misspelled name
         quorum = [
             f"--initial-controllers={voters}" if node.controller_port else "--no-initial-controllers"
         ] * is_dynamic
         arguments = None if formatted[node.node_id] else [*quorum, *levels]
         place = directory / f"node-{node.node_id}"
         plans.append(KafkaPlan(plan, cluster_id, place, proxies.get(node.node_id, 0), port, node, arguments))
-    # The runner's own start must not begin klamm's controls.
+    # Without `control` and `faults`, `Runner.start` does not set up klamm's own controls.
     bare = spec._replace(secure_dir=str(directory / "secure"), control=False, faults=())
     return ClusterPlan(bare, [each.plan for each in plans], chosen), plans
 
@@ -114,7 +124,7 @@ def _level_name(spec: ClusterSpec) -> str:
 
 
 def _log_dirs(spec: ClusterSpec, nodes: Sequence[LocalNode], directory: Path) -> dict[int, Path]:
-    """As klamm has them in a `data_dir`."""
+    """Return each node's log directory, in the layout that klamm uses for a `data_dir`."""
     root = Path(spec.data_dir).resolve() if spec.data_dir else directory
     if "," in str(root):
         raise ConfigError("data_dir", str(root), "a path without a comma, at which Kafka would split it")

@@ -1,4 +1,4 @@
-"""A server as a child process with a directory and a log, and a node of Kafka as such a server."""
+"""Runs a server as a child process with a directory and a log file. `KafkaProcess` runs a Kafka node that way."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ from klamm.system.processes import STOPPED_BEFORE_ITS_HANDLER, spawn_server
 START_TIMEOUT_S: Final = 90.0
 STOP_TIMEOUT_S: Final = 60.0
 JVM_OPTIONS: Final = ("-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
-"""For a quick start."""
+"""JVM options that shorten startup."""
 _CLEAN_STATUSES: Final = (0, 130, 143, STOPPED_BEFORE_ITS_HANDLER)
 """A JVM exits with 143 after a clean shutdown on SIGTERM, and with 130 on Ctrl-C, which replaces that on Windows."""
 
 
 def answers_api_versions(port: int, timeout_s: float = 5.0, host: str = "127.0.0.1") -> bool:
-    """Whether a broker answers an ApiVersions request (version 0) without an error."""
+    """Return whether a broker answers an ApiVersions v0 request without an error."""
     client_id = b"klamm-ready"
     body = struct.pack(">hhih", 18, 0, 1, len(client_id)) + client_id
     try:
@@ -44,7 +44,10 @@ def answers_api_versions(port: int, timeout_s: float = 5.0, host: str = "127.0.0
 
 
 class ServerProcess(ABC):
-    """Can be started any number of times. A subclass knows the command, and when it is ready. Raises RuntimeError."""
+    """A server process that can be restarted. Its methods raise RuntimeError if it fails to start or stop.
+
+    A subclass provides the command and the readiness check.
+    """
 
     name: str
 
@@ -52,9 +55,9 @@ class ServerProcess(ABC):
         self.directory = directory
         directory.mkdir(parents=True, exist_ok=True)
         self.log_file = directory / "broker.log"
-        """What the process wrote to its standard output and error, over all its runs."""
+        """The file with the standard output and error of all runs."""
         self.started_in_s = 0.0
-        """What the last start took, from the process to its first response."""
+        """The duration of the last startup, from spawning the process to its first response."""
         self._process: Process | None = None
         self._began = 0.0
 
@@ -72,12 +75,12 @@ class ServerProcess(ABC):
 
     @property
     def is_running(self) -> bool:
-        """Whether the process was started and not stopped by us; it may have died."""
+        """Whether the process was started and has not been stopped. It may have crashed: see `has_died`."""
         return self._process is not None
 
     @property
     def has_died(self) -> bool:
-        """Whether the process has ended by itself."""
+        """Whether the process has exited by itself."""
         return (process := self._process) is not None and process.poll() is not None
 
     def start(self) -> None:
@@ -86,7 +89,7 @@ class ServerProcess(ABC):
         self.await_ready()
 
     def launch(self) -> None:
-        """Start the process and do not wait: nodes of one cluster become ready only together."""
+        """Start the process without waiting. The nodes of a cluster need each other to become ready."""
         if self._process is not None:
             raise RuntimeError(f"{self.name} is running already")
         command = self._command()
@@ -100,7 +103,7 @@ class ServerProcess(ABC):
             time.sleep(0.005)
 
     def check_start(self) -> bool:
-        """Whether the launched process serves. The error has its log if it has ended or is too late."""
+        """Return whether the launched process serves. Raises RuntimeError with its log if it exited or timed out."""
         assert self._process is not None
         if self._is_ready():
             self.started_in_s = time.monotonic() - self._began
@@ -117,18 +120,18 @@ class ServerProcess(ABC):
         return spawn_server(command, self.directory, log)
 
     def stop(self) -> None:
-        """SIGTERM, and wait for the end."""
+        """Send SIGTERM, and wait for the process to exit."""
         if self._process is not None:
             self.ask_to_stop()
             self.await_end()
 
     def ask_to_stop(self) -> None:
-        """SIGTERM, without waiting: `await_end` waits."""
+        """Send SIGTERM without waiting. Call `await_end` next."""
         if self._process is not None:
             self._process.terminate()
 
     def await_end(self) -> None:
-        """Wait for a process that was asked to stop; a status other than a clean one is an error."""
+        """Wait for the process to exit after `ask_to_stop`. Raises RuntimeError unless it exits cleanly and in time."""
         assert self._process is not None
         try:
             status = self._process.wait(STOP_TIMEOUT_S)
@@ -142,14 +145,14 @@ class ServerProcess(ABC):
             raise RuntimeError(f"{self.name} ended with status {status} after SIGTERM:\n{self.log_tail()}")
 
     def kill(self) -> None:
-        """SIGKILL, and wait for the end."""
+        """Send SIGKILL, and wait for the process to exit."""
         if (process := self._process) is not None:
             process.kill()
             process.wait()
             self._ended()
 
     def log_tail(self, size_bytes: int = 6000) -> str:
-        """The last part of the log, for a failure's report."""
+        """Return the end of the log file, for error messages."""
         return self.log_file.read_bytes()[-size_bytes:].decode(errors="replace") if self.log_file.exists() else ""
 
     def _ended(self) -> None:
@@ -158,13 +161,16 @@ class ServerProcess(ABC):
 
 
 class KafkaProcess(ServerProcess):
-    """A KRaft node, which `kafka-storage` formats before its first start. A subclass has `machine` and `properties`."""
+    """A KRaft node, formatted with `kafka-storage` before its first start.
+
+    A subclass sets `machine` and `properties`.
+    """
 
     name = "kafka"
     properties: dict[str, str]
     cluster_id = "a2xhbW0tY29tcGF0LTAwMQ"
     log4j = ""
-    """Its settings; by default all from the level INFO on is logged."""
+    """The log4j configuration. By default, INFO and above is logged."""
     _heap = "512m"
     _jvm_options: tuple[str, ...] = JVM_OPTIONS
     _is_formatted = False
@@ -175,7 +181,7 @@ class KafkaProcess(ServerProcess):
     def machine(self) -> Machine: ...
 
     def allow_key_set(self, url: str) -> None:
-        """Kafka reads the keys for signed tokens only from allowed addresses."""
+        """Allow Kafka to fetch a JWKS from `url`. It refuses URLs that are not listed in a system property."""
         self._jvm_options += (f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={url}",)
 
     def _java(self, main_class: str, *arguments: str) -> list[str]:
@@ -210,7 +216,7 @@ class KafkaProcess(ServerProcess):
     def _spawn(self, command: Sequence[str], log: IO[bytes]) -> Process:
         process = self.machine.spawn(command, self.directory, log)
         if self.machine.is_local and os.name == "posix":
-            # The pipe closes when this process ends, also if it is killed.
+            # A watchdog shell kills the JVM when its stdin closes, which also happens if this process is killed.
             self._guard = subprocess.Popen(
                 ["/bin/sh", "-c", f"read -r line; kill -KILL {process.pid}"],
                 stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
@@ -226,7 +232,7 @@ class KafkaProcess(ServerProcess):
 
 
 class _Archiving(KafkaProcess):
-    """A node that writes the archive of its classes when it stops."""
+    """A throwaway node that writes a class data sharing archive when it stops."""
 
     def __init__(self, installation: Installation, archive: Path, port: int, controller_port: int) -> None:
         super().__init__(archive.parent)
@@ -253,9 +259,10 @@ class _Archiving(KafkaProcess):
 
 @cache
 def _class_archive(installation: Installation) -> tuple[str, ...]:
-    """The JVM options for an archive of the classes that a node loads: it halves the CPU time to start and stop.
+    """Return the JVM options for a class data sharing archive, which halves the CPU time of starting and stopping a
+    node.
 
-    On first use a node is started and stopped to write the archive. If that fails, nodes start without one.
+    On first use, a node is started and stopped to write the archive. If that fails, nodes start without an archive.
     """
     from klamm.launch.ports import Ports
 

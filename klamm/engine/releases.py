@@ -1,4 +1,4 @@
-"""Releases of Apache Kafka by their names, and what differs between them for a program that starts one."""
+"""The versions of Apache Kafka, and the differences between them that matter for starting a node."""
 
 from __future__ import annotations
 
@@ -16,13 +16,15 @@ VERSIONS: Final = {
     "3.9": "3.9.1",
     "3.7": "3.7.2",
 }
-"""The versions that klamm is tried with."""
+"""The patch version of each release that klamm is tested with."""
 _OLDEST: Final = (3, 3)
 """The first release in which KRaft is ready for production."""
 
 
 def version_of(release: str) -> str:
-    """ "4.1.2" for "4.1", and the first version of a release that is not in `VERSIONS`. Raises ValueError."""
+    """Return the full version of a release: "4.1.2" for "4.1", and patch 0 if it is not in `VERSIONS`. Raises
+    ValueError.
+    """
     if not re.fullmatch(r"[0-9]{1,3}(\.[0-9]{1,3}){1,2}", release):
         raise ValueError(f"invalid release of Kafka {release!r}: write it like {KAFKA_RELEASE} or {KAFKA_VERSION}")
     if numbers_of(release) < _OLDEST:
@@ -31,13 +33,13 @@ def version_of(release: str) -> str:
 
 
 def numbers_of(version: str) -> tuple[int, int]:
-    """(4, 1) for "4.1.2"."""
+    """Return the major and minor version: (4, 1) for "4.1.2"."""
     major, minor = re.findall("[0-9]+", version)[:2]
     return int(major), int(minor)
 
 
 def has_dynamic_quorum(version: str) -> bool:
-    """Whether the voters can be in the metadata log (KIP-853) instead of a setting."""
+    """Return whether the voters can be stored in the metadata log (KIP-853) instead of a setting."""
     return numbers_of(version) >= (3, 9)
 
 
@@ -46,7 +48,7 @@ def has_log4j2(version: str) -> bool:
 
 
 def pom_of(version: str) -> bytes:
-    """The server, and the binding for its logging that Kafka's distribution adds."""
+    """Return a Maven POM for the Kafka server and the logging binding that Kafka's distribution includes."""
     logging = (
         ("org.apache.logging.log4j", "log4j-slf4j-impl", "2.25.4")
         if has_log4j2(version)

@@ -1,4 +1,4 @@
-"""The control `reset` for Kafka, by the requests of an administrator. The order is that of `klamm.control.reset`."""
+"""The `reset` control for Kafka, made of admin requests. Its steps follow those of `klamm.control.reset`."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 _CLIENT_METRICS, _GROUP = 16, 32
 _OWN_SOURCES: Final = {_CLIENT_METRICS: 7, _GROUP: 8}
-"""The source of the settings that such a resource has itself."""
+"""The DescribeConfigs source that marks a config as set on the resource itself, by resource type."""
 _SWITCHED_OFF: Final = (errors.SECURITY_DISABLED, errors.DELEGATION_TOKEN_AUTH_DISABLED, errors.UNSUPPORTED_VERSION)
 _OPEN_STATES: Final = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"]
 _TRANSACTION_MS: Final = 1
@@ -45,7 +45,7 @@ _PARTS: Final = {"users": ("users", "tokens"), "acls": ("acls",), "quotas": ("qu
 
 
 class _State(NamedTuple):
-    """What an administrator can change, besides topics. Kafka does not show the values of secret settings."""
+    """The cluster state that admin requests can change, except topics. Kafka hides the values of secret configs."""
 
     configs: Mapping[tuple[int, str], Mapping[str, str | None]]
     acls: set[acls.Acl]
@@ -58,11 +58,11 @@ class _Baseline:
     state: _State
     features: Mapping[str, int]
     has_users: bool
-    """Those of `secure`, whose passwords are known."""
+    """Whether the cluster has the SCRAM users of `secure`. Their passwords are known, so a reset can recreate them."""
 
 
 async def remember(order: ControlCall, *, has_users: bool) -> None:
-    """Create the users of `secure`, and note the state after the start."""
+    """Create the SCRAM users of `secure`, and remember the cluster's state at startup."""
     baseline = order.cluster.singleton(_Baseline)
     baseline.has_users = has_users
     if has_users:
@@ -98,7 +98,7 @@ async def reset(order: ControlCall, *, keep: Keep = ()) -> dict[str, Any]:
             await order.wait_for_metadata()
         await _run(order, partial(_dissolve_groups, expelled))
         await hold_requests(order, held_for_members(seed))
-        # As with klamm, a member that has not joined again by then is not polled, or gone.
+        # As with klamm, a member that has not rejoined by this deadline is assumed to be gone or not polling.
         deadline_ms = cluster.clock.monotonic_ms() + _REJOIN_MS
         await _run(order, lambda: _check_back(expelled if cluster.clock.monotonic_ms() < deadline_ms else {}))
         await _run(order, partial(_delete_unused, [group_id for group_id, count in expelled.items() if count]))
@@ -108,7 +108,7 @@ async def reset(order: ControlCall, *, keep: Keep = ()) -> dict[str, Any]:
 
 
 async def _run(order: ControlCall, operation: Any) -> Any:
-    """The result of `operation()`, which is repeated after passing errors."""
+    """Run `operation()` on a broker, retry it after retriable errors, and return its result."""
     return await order.retry(lambda: order.run_on_any_broker(_result, operation()))
 
 
@@ -117,7 +117,7 @@ def _result(inside: NodeContext, operation: Operation[Any]) -> Work[Any]:
 
 
 def _if_on(operation: Operation[Any]) -> Operation[Any]:
-    """Nothing if the cluster lacks the feature."""
+    """Run an operation, and return an empty result if the cluster has that feature switched off."""
     try:
         return (yield from operation)
     except KafkaError as error:
@@ -179,7 +179,7 @@ def _create_users() -> Operation[None]:
 
 
 def _abort_transactions(aborted: set[str]) -> Operation[None]:
-    """A new producer with the same id has the open transaction aborted."""
+    """Abort each open transaction by initializing a new producer with its transactional id."""
     pending = []
     for broker_id in (yield FindCoordinators()):
         response = yield Send(broker_id, ListTransactionsRequest(state_filters=_OPEN_STATES, producer_id_filters=[]))
@@ -201,10 +201,10 @@ def _delete_topics(deleted: set[str]) -> Operation[None]:
 
 
 def _awaited_topics(outside: KafkaNodeContext) -> Work[dict[str, int]]:
-    """Return the partition counts of the topics that connected consumers would have Kafka create again at once.
+    """Return the partition counts of the topics that connected consumers would auto-create again at once.
 
-    Kafka's first response would lack such a topic, after which aiokafka stays without partitions. So the reset creates
-    these topics itself, as klamm's broker does for the consumer's first request.
+    Kafka's first Metadata response would lack such a topic, and aiokafka would then stay without partitions. So the
+    reset creates these topics itself. klamm's broker achieves the same by creating them before it responds.
     """
     node_id, name = str(outside.node_id), "auto.create.topics.enable"
     settings = (yield from outside.run(configs.describe_configs(configs.BROKER, [node_id])))[node_id]
@@ -245,7 +245,7 @@ def _dissolve_groups(expelled: dict[str, int]) -> Operation[None]:
 
 
 def _delete_unused(group_ids: Collection[str]) -> Operation[None]:
-    """Delete the groups that no member has joined again."""
+    """Delete the groups that no member has rejoined."""
     for group_id in group_ids:
         with _unless_gone_or_in_use():
             yield from groups.delete_group(group_id)
@@ -261,7 +261,7 @@ def _unless_gone_or_in_use() -> Iterator[None]:
 
 
 def _check_back(expelled: Mapping[str, int]) -> Operation[None]:
-    """Until they know that they are expelled, members would read on from their positions."""
+    """Raise NotYet until the expelled members have rejoined. Until then, they keep reading from their old positions."""
     for group_id, count in expelled.items():
         members: list[groups.Member] = []
         with contextlib.suppress(KafkaError):

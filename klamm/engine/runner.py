@@ -37,7 +37,7 @@ _STOP_S: Final = 15.0
 
 
 def machine_for(choice: KafkaChoice, directories: Sequence[Path], ports: Sequence[int]) -> Machine:
-    """By default a container if one can be started, and else this machine. Raises ValueError."""
+    """Return the `Machine` for a choice. By default it is a container if possible, else the host. Raises ValueError."""
     if choice.home:
         installation = Installation.at(choice.home)
         if choice.release and not f"{installation.release}.".startswith(f"{choice.release}."):
@@ -60,7 +60,10 @@ def machine_for(choice: KafkaChoice, directories: Sequence[Path], ports: Sequenc
 
 
 class KafkaRunner(Runner):
-    """`directory`: an empty one, which the caller removes. Create it in the event loop. Raises ValueError, OSError."""
+    """The `Runner` for a Kafka cluster. Create it in the event loop. Raises ValueError or OSError.
+
+    `directory` must be empty, and the caller removes it afterwards.
+    """
 
     def __init__(self, spec: ClusterSpec, choice: KafkaChoice, ports: Ports, directory: str) -> None:
         self._spec, self._choice, self._directory = spec, choice, Path(directory).resolve()
@@ -111,14 +114,14 @@ class KafkaRunner(Runner):
         if self._spec.data_dir:
             directories.append(Path(self._spec.data_dir).resolve())
             directories[-1].mkdir(parents=True, exist_ok=True)
-        if sys.platform != "linux":  # only there can Java listen on a port that is reserved
+        if sys.platform != "linux":  # only on Linux can Java bind a port that is still reserved
             self._hidden.release()
         self._machine = machine_for(self._choice, directories, ports)
         for node in self._kafka_nodes:
             node.machine = self._machine
 
     async def stop(self) -> None:
-        """The last broker that is also a controller can wait in vain for a quorum."""
+        """Stop the nodes, with a time limit: the last combined node can wait forever for a quorum."""
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(super().stop(), _STOP_S)
 

@@ -1,9 +1,11 @@
-"""A node as a child process: `NodeProcess` in the parent, and `main` in the child.
+"""Runs a node as a child process: `NodeProcess` is the parent's side, and `main` is the child's.
 
-The first line on the child's standard input is its plan, as JSON: a command line would show the passwords to all users.
-Later lines are `leave`, `stop`, and `call` for a part of a control. The child also stops when the pipe closes, so it
-ends with its parent. It responds on its standard output with `serving`, `left` and `result`, says `handed-over` if it
-ends for that reason, and logs to its standard error.
+The first line on the child's standard input is its plan as JSON, because a command line would show passwords to all
+users. Later lines are the commands `leave`, `stop` and `call` (run a function of a control). The child also stops when
+the pipe closes, so it exits with its parent.
+
+The child writes the events `serving`, `left`, `result` and `handed-over` to its standard output, and logs to its
+standard error.
 """
 
 from __future__ import annotations
@@ -33,12 +35,15 @@ from klamm.system import processes
 log = logging.getLogger("klamm.launch.child")  # in the child, __name__ is "__main__"
 
 ARGUMENTS: Final = ("-P", "-m", "klamm.launch.child")
-"""-P: a module in the user's folder must not replace one of Python's."""
+"""The interpreter's arguments. -P keeps modules in the user's working directory from shadowing Python's own."""
 _OUTPUT_LINES: Final = 40
 
 
 class NodeProcess:
-    """A `NodeRunner`. Create it in its event loop. `on_output(name, line)` gets its log, on another thread."""
+    """The `NodeRunner` for a child process. Create it in the event loop that will use it.
+
+    `on_output(name, line)` is called on another thread for each line that the child logs.
+    """
 
     serving: NodeInfo
 
@@ -56,7 +61,7 @@ class NodeProcess:
         self.is_ready = self.is_handed_over = False
         self.ended: asyncio.Future[str] = self._loop.create_future()
         self.process: processes.ChildProcess | None = None
-        """None while it is not running."""
+        """The child process, or None while it is not running."""
         self.status = 0
         """The exit status of its last run."""
         self._output = deque[str](maxlen=_OUTPUT_LINES)
@@ -64,11 +69,13 @@ class NodeProcess:
         self._numbers, self._calls = itertools.count(), dict[int, asyncio.Future[Any]]()
 
     async def start(self) -> None:
-        """Raises NodeEnded, OSError. If it is cancelled, the process still has to be stopped."""
+        """Start the child, and wait until it serves. Raises NodeEnded or OSError. After a cancellation, call `stop` or
+        `kill`.
+        """
         if self.ended.done():
             self.ended = self._loop.create_future()
         self._output.clear()
-        # The name is for people who look at the processes.
+        # The name only makes the process recognizable in `ps`.
         arguments = [*ARGUMENTS, self.name]
         self.process = processes.ChildProcess(arguments, self._on_message, self._on_line, self._on_exit)
         await self._request(json.dumps({"plan": self.plan._asdict(), "logs": self._logs}))
@@ -105,7 +112,7 @@ class NodeProcess:
             await asyncio.shield(self.ended)
 
     async def _request(self, line: str) -> None:
-        """Send a line, and wait for the response or the end of the child."""
+        """Send a line to the child, and wait until it responds or exits."""
         assert self.process is not None
         self._response = self._loop.create_future()
         self.process.send(line)
@@ -113,7 +120,7 @@ class NodeProcess:
         await asyncio.wait(waited, return_when=asyncio.FIRST_COMPLETED)
 
     def _on_message(self, line: bytes) -> None:
-        if not line.startswith(b'{"event": '):  # printed while Python started, such as by a sitecustomize.py
+        if not line.startswith(b'{"event": '):  # other output, for example from a sitecustomize.py
             return
         message = json.loads(line)
         if message["event"] == "result":
@@ -156,7 +163,7 @@ def _unpickled(text: str | bytes) -> Any:
 
 
 def _outcome(call: asyncio.Future[Any]) -> str:
-    """Pickle the result or the exception of a finished call. The parent waits for it, so this always returns one."""
+    """Pickle the result or exception of a finished call. This never fails, because the parent is waiting for it."""
     if call.cancelled():
         return _pickled(KafkaError(errors.BROKER_NOT_AVAILABLE, "the node is stopping"))
     try:
@@ -167,17 +174,17 @@ def _outcome(call: asyncio.Future[Any]) -> str:
 
 
 async def main() -> int:
-    """The child. Returns its exit status."""
+    """Run the node in the child process, and return the exit status."""
     output = processes.take_standard_output()
     stopping, lines = asyncio.Event(), asyncio.Queue[bytes]()
 
     def respond(event: str, **more: object) -> None:
-        with contextlib.suppress(OSError, ValueError):  # the parent has ended, or the node
+        with contextlib.suppress(OSError, ValueError):  # the parent has exited, or the node has stopped
             output.write(f"\n{json.dumps({'event': event, **more})}\n")
             output.flush()
 
     async def follow_commands() -> None:
-        # Nothing is awaited: a stop must not wait for a quorum that is gone.
+        # Commands are not awaited, so that `stop` cannot get stuck behind one that waits for a lost quorum.
         while (line := await lines.get()) != b"stop":
             if line == b"leave":
                 spawn(node.leave(), "leave the cluster").add_done_callback(lambda _: respond("left"))

@@ -20,7 +20,7 @@ _Lookup = Callable[[str, str], str | None]
 
 
 class ConfigProviders:
-    """The providers in `config.providers`. Raises ConfigError for a class that is not Kafka's."""
+    """The providers listed in `config.providers`. Raises ConfigError for a class that is not one of Kafka's three."""
 
     def __init__(self, settings: Mapping[str, str], environ: Mapping[str, str]) -> None:
         self._settings, self._environ = settings, environ
@@ -39,7 +39,9 @@ class ConfigProviders:
             self._lookups[name] = factory(name)
 
     def resolve(self, name: str, text: str) -> str:
-        """Replace the variables in `text`. Raises ConfigError for the setting `name`, without the value."""
+        """Replace the `${...}` variables in the value of the setting `name`. A ConfigError never shows a resolved
+        value.
+        """
         if name.startswith("config.providers"):
             return text
 

@@ -1,4 +1,4 @@
-"""Gives a cluster that has started its controls, what was declared for it, and its control port."""
+"""Sets up the controls of a started cluster: observers, fault rules, initial topics and the control port."""
 
 from __future__ import annotations
 
@@ -27,11 +27,14 @@ if TYPE_CHECKING:
 log = logging.getLogger("klamm.launch.controlling")  # a released name, which users configure
 
 _SEEDING_S: Final = 120.0
-"""Other brokers may have to start first."""
+"""The timeout for creating the initial topics. It is long, because other brokers may still be starting."""
 
 
 async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_controls: bool) -> ControlledCluster:
-    """Without `has_controls`, nothing watches the nodes. Raises ValueError, KafkaError."""
+    """Create the `ControlledCluster`, install the fault rules, and create the seed. Raises ValueError or KafkaError.
+
+    Without `has_controls`, no request observers are installed, so requests cost nothing extra.
+    """
     cluster = ControlledCluster(nodes, SystemClock(asyncio.get_running_loop()))
     cluster.on_rules = partial(_await_rules, nodes)
     if has_controls:
@@ -49,7 +52,9 @@ async def take_control(plan: ClusterPlan, nodes: Sequence[NodeRunner], *, has_co
 
 
 def _await_rules(nodes: Sequence[NodeRunner]) -> None:
-    """A broker that starts again gets the rules with their counts, in place of those of its plan."""
+    """Change the plans so that a restarted broker waits for the current fault rules instead of using the
+    initial ones.
+    """
     for node in nodes:
         node.plan = node.plan._replace(faults=(), awaits_rules="broker" in node.serving.roles)
 
@@ -78,7 +83,7 @@ async def open_port(
     *,
     is_private: bool = False,
 ) -> str:
-    """Returns its URL. Raises ValueError, OSError."""
+    """Open the control port, and return its URL. Raises ValueError or OSError."""
     from klamm.control.http_api import ControlPort
     from klamm.server.security.node_secret import new_secret
 
@@ -96,7 +101,7 @@ async def open_port(
 
 
 def _keep_ports(node: NodeRunner) -> None:
-    """A node that a control starts again has the ports that the system chose at its first start."""
+    """Write the ports that the system chose into the node's plan, so that a restarted node gets the same ports."""
     from urllib.parse import urlsplit
 
     plan, ports = node.plan, {name: urlsplit(url).port or 0 for name, url in node.serving.urls.items()}

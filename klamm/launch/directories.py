@@ -1,9 +1,11 @@
-"""The data directory of a cluster on one machine: `node-1`, `node-2`, ..., each with a `server.properties` and the log
-directory `data`. In directories that earlier versions of `Cluster` wrote, `node-1` is the log directory itself.
+"""The data directory of a cluster on one machine.
 
-The first start formats all nodes with one cluster id, and makes the controllers the voters of the quorum. Dynamic
-voters (KIP-853) are in the metadata log, with their ports and directory ids. Static voters are in the settings, so
-their ports can change. A later start is compared with what is stored before anything is written.
+It has the directories `node-1`, `node-2`, and so on. Each has a `server.properties` and the log directory `data`. In
+directories from older versions of `Cluster`, `node-1` is itself the log directory.
+
+The first startup formats all nodes with one cluster id, and makes the controllers the voters of the quorum. Dynamic
+voters (KIP-853) are stored in the metadata log with their ports and directory ids. Static voters are only a setting, so
+their ports can change. Each later startup is checked against the stored state before anything is written.
 """
 
 from __future__ import annotations
@@ -44,16 +46,19 @@ log = logging.getLogger(__name__)
 SETTINGS_FILE: Final = "server.properties"
 LOG_DIRECTORY: Final = "data"
 STATE_FILE: Final = "cluster.json"
-"""The state of the running cluster, written by the command that has the lock."""
+"""The file with the running cluster's addresses, written by the command that holds the lock."""
 _FORMATTING_FILE: Final = "formatting"
-"""The cluster id and the voters of a new cluster, until all nodes are formatted."""
+"""The file that holds a new cluster's id and voters until all nodes are formatted, so that formatting can resume."""
 _HEADER: Final = "# Written by `klamm start --brokers`"
 _STOPPING_S: Final = 5.0
-"""How long a start waits for nodes that are stopping because their parent was killed."""
+"""How long startup waits for leftover nodes that are stopping because their parent was killed."""
 
 
 class _StoredNode(NamedTuple):
-    """`end`: the epoch and offset of the last record of its metadata log; None if it has never run."""
+    """What is on disk for one node.
+
+    `end` is the (epoch, offset) of its last metadata record, or None if it never ran.
+    """
 
     log_directory: str
     identity: meta_properties.MetaProperties | None
@@ -63,14 +68,19 @@ class _StoredNode(NamedTuple):
 
 
 class NewNode(NamedTuple):
-    """What a start writes for a node: the content of its settings file, and the configuration for formatting."""
+    """What startup writes for a node: the content of its `server.properties`, and the configuration to
+    format it with.
+    """
 
     properties: Sequence[Property]
     config: BrokerConfig
 
 
 class ClusterDirectory:
-    """What a directory has now. Only `open` writes. Raises StorageError, InvalidMetaProperties, OSError."""
+    """Reads and checks a cluster's data directory. Only `open` writes to it.
+
+    The constructor raises StorageError, InvalidMetaProperties or OSError.
+    """
 
     def __init__(self, path: str) -> None:
         self.path, self._shown = absolute(path), path
@@ -83,10 +93,10 @@ class ClusterDirectory:
         self.cluster_id = next((identity.cluster_id for identity in self._formatted.values()), None)
         newest = max(self._nodes.values(), key=lambda node: (bool(node.voters.voters), node.end or ()), default=None)
         self.voters = VoterSet(()) if newest is None else newest.voters
-        """The dynamic voters."""
+        """The dynamic voters in the most recent metadata log."""
         self.is_new = not self._formatted
         self.initial_voters: str | None = None
-        """The voters of an earlier start that did not finish formatting."""
+        """The initial voters of an earlier startup that was interrupted while formatting, or None."""
         self._refuse_to_replace(_FORMATTING_FILE, rb"\A[^\n]+\n(\d+@\S+)?\Z")
         with contextlib.suppress(FileNotFoundError), open(f"{self.path}/{_FORMATTING_FILE}", encoding="utf-8") as file:
             if text := file.read():
@@ -103,39 +113,39 @@ class ClusterDirectory:
         return os.path.join(self._of_node(node_id), SETTINGS_FILE)
 
     def log_directory(self, node_id: int) -> str:
-        """A new node gets the layout of the others."""
+        """Return a node's log directory. A new node gets the same layout as the existing ones."""
         if node_id in self._formatted:
             return self._nodes[node_id].log_directory
         if any(self._nodes[other].log_directory == self._of_node(other) for other in self._formatted):
             return self._of_node(node_id)
         return f"{self._of_node(node_id)}/{LOG_DIRECTORY}"
 
-    # -- what the next start must respect --
+    # -- constraints on the next startup --
 
     def last_port(self, node_id: int, listener: str) -> int:
-        """The port of a listener at the last start; 0 if it is unknown."""
+        """Return the port that a node's listener had in the last run, or 0 if it is unknown."""
         listeners = self._nodes[node_id].settings.get("listeners", "") if node_id in self._nodes else ""
         match = re.search(rf"(?:^|,){listener}://[^,]*:(\d+)(?:,|$)", listeners)
         return int(match[1]) if match else 0
 
     def controller_port(self, node_id: int) -> int:
-        """The port at which other nodes will look for a controller; 0 if it can have any."""
+        """Return the port at which the other nodes expect this controller, or 0 if it may use any port."""
         if not self.voters.voters:
             return 0
         ports = [endpoint.port for endpoint in self.voters.endpoints(node_id) if endpoint.name == CONTROLLER]
         return ports[0] if ports else self.last_port(node_id, CONTROLLER)
 
     def replaces_voter(self, node_id: int) -> bool:
-        """Whether a controller has lost the disk with which it voted, and has not joined the quorum again yet."""
+        """Return whether a controller has lost its disk and still has to replace its old voter entry in the quorum."""
         if self.is_new or not self.voters.voters:
             return False
         if (voter := self.voters.voter(node_id)) is not None:
             return self._is_own(voter) and not self._is_intact(voter)
-        # It removes the former voter before it adds itself, and the last start may have ended in between.
+        # The node removes its old entry before it adds the new one, and the last run may have stopped in between.
         return node_id in self._nodes and is_true(self._nodes[node_id].settings.get(AUTO_JOIN))
 
     def check(self, ids: Collection[int], controllers: Collection[int], cluster_id: str | None) -> None:
-        """Raises StorageError unless the nodes `ids` can start here without damage or loss."""
+        """Raise StorageError unless the nodes `ids` can start in this directory without damaging or losing data."""
         if self.is_new and any(
             os.path.exists(os.path.join(self.path, name)) for name in (meta_properties.FILE, METADATA_PARTITION_DIR)
         ):
@@ -147,7 +157,7 @@ class ClusterDirectory:
             had = "whose brokers are its controllers" if is_separate else "with separate controllers"
             way_out = "without --controllers" if is_separate else f"with --controllers {max(voter_ids) % 100}"
             raise StorageError(f"{self._shown} has a cluster {had}, and roles cannot change: start it {way_out}")
-        # A node that has never run and is no voter is left from a start that failed.
+        # A node that has never run and is not a voter was left by a failed startup, so it may be omitted.
         needed = [node_id for node_id, node in self._nodes.items() if node.end or node_id in voter_ids]
         if missing := [node_id for node_id in needed if node_id not in ids]:
             raise StorageError(
@@ -183,7 +193,7 @@ class ClusterDirectory:
 
     def _check_majority(self, controllers: Collection[int]) -> None:
         if self.voters.voters and not self.is_new:
-            # A new disk cannot vote, so the others must be able to elect a leader.
+            # A controller with a new disk cannot vote, so the intact voters must be a majority.
             lost = [voter.node_id for voter in self.voters.voters if self._is_own(voter) and not self._is_intact(voter)]
             if 2 * len(lost) >= len(self.voters.voters):
                 raise StorageError(
@@ -191,7 +201,8 @@ class ClusterDirectory:
                     f"node {_listed(lost)} has lost its data. Restore it, or choose another --data-dir"
                 )
         elif any(node.end for node in self._nodes.values()):
-            # Static voters vote with any disk: empty ones could elect one of them, and the metadata would be lost.
+            # Static voters can vote with an empty disk. An empty majority could elect an empty leader and erase the
+            # metadata.
             empty = [node_id for node_id in controllers if node_id not in self._nodes or not self._nodes[node_id].end]
             if 2 * len(empty) > len(controllers):
                 raise StorageError(
@@ -204,14 +215,14 @@ class ClusterDirectory:
             return []
         texts = (self._nodes[node_id].settings.get("controller.quorum.voters") for node_id in self._formatted)
         voters = parse_voters(next(filter(None, texts), "").split(","))
-        return list(voters or self._formatted)  # without settings files, every node was a voter
+        return list(voters or self._formatted)  # old directories have no settings files, and all nodes were voters
 
     def _is_intact(self, voter: Voter) -> bool:
         identity = self._formatted.get(voter.node_id)
         return identity is not None and voter.matches(ReplicaKey(voter.node_id, identity.directory_id or ZERO))
 
     def _is_own(self, voter: Voter) -> bool:
-        """Whether a voter was started here. Users can add others, such as controllers of Kafka."""
+        """Return whether a voter belongs to this directory. Users can add other voters, such as Kafka controllers."""
         texts = [node.settings.get("controller.quorum.bootstrap.servers", "") for node in self._nodes.values()]
         addresses = set(",".join(texts).split(",")) - {""}
         is_listed = any(f"{endpoint.host}:{endpoint.port}" in addresses for endpoint in voter.endpoints)
@@ -236,9 +247,9 @@ class ClusterDirectory:
     def open(
         self, nodes: Mapping[int, NewNode], initial_voters: str, feature_levels: Mapping[str, int]
     ) -> Iterator[None]:
-        """Lock the directory, write the settings of the nodes, and format the new ones.
+        """Lock the directory, write each node's settings, and format the new nodes. The lock is held inside the block.
 
-        Raises StorageError, LogDirError, OSError.
+        Raises StorageError, LogDirError or OSError.
         """
         os.makedirs(self.path, exist_ok=True)
         disk, state_file = RealDisk(), os.path.join(self.path, STATE_FILE)
@@ -272,7 +283,7 @@ class ClusterDirectory:
 
 
 def is_in_use(directory: str) -> bool:
-    """Whether the cluster or the node of a directory is running."""
+    """Return whether a running cluster or node has locked the directory."""
     path = os.path.join(directory, LOCK)
     return os.path.exists(path) and ReadOnlyDisk().is_locked(path)
 
@@ -292,10 +303,10 @@ def _read_node(directory: str) -> _StoredNode:
 
 
 def _read_quorum(log_directory: str) -> tuple[tuple[int, int] | None, VoterSet]:
-    """The end of a node's metadata log, and the voters there."""
+    """Return the (epoch, offset) of the last record in a node's metadata log, and the latest voter set."""
     disk, path = ReadOnlyDisk(), os.path.join(log_directory, METADATA_PARTITION_DIR)
     history, start, end = QuorumHistory(), 0, None
-    # What can be read counts: the node repairs or reports a damaged log when it starts.
+    # Use whatever can be read. The node itself repairs or reports a damaged log when it starts.
     with contextlib.suppress(FileNotFoundError, KafkaError, ProtocolError):
         for snapshot_id in find_snapshots(disk, path)[-1:]:
             snapshot = decode_snapshot(disk.read(f"{path}/{file_name(snapshot_id)}"), path)
@@ -310,7 +321,7 @@ def _read_quorum(log_directory: str) -> tuple[tuple[int, int] | None, VoterSet]:
 
 
 def _batches_from(path: str, offset: int) -> Iterator[records.Batch]:
-    """The batches of a log, from shortly before `offset` on. The index saves reading a week of earlier ones."""
+    """Yield a log's batches, starting shortly before `offset`. The offset index avoids reading whole segments."""
     bases = sorted(int(name[:-4]) for name in os.listdir(path) if re.fullmatch(r"\d{20}\.log", name))
     for base in bases[max(sum(base <= offset for base in bases) - 1, 0) :]:
         index = b""

@@ -1,6 +1,7 @@
-"""Runs the init scripts of Bitnami's image once for each data directory, while the broker serves.
+"""Runs the init scripts of Bitnami's image, once per data directory, while the broker is serving.
 
-Bitnami runs them before Kafka starts, so scripts that create topics do that in the background. Such jobs are awaited.
+Bitnami runs them before Kafka starts, so scripts that create topics do so in background jobs. klamm waits for these
+jobs before it reports the broker as ready.
 """
 
 from __future__ import annotations
@@ -16,9 +17,9 @@ from typing import IO, Final
 log = logging.getLogger(__name__)
 
 _DONE_FILE: Final = "klamm.init-scripts"
-"""In the data directory: the scripts that have run, one on each line. Kafka ignores it."""
+"""The file in the data directory that lists the scripts that have run, one per line. Kafka ignores it."""
 _BACKGROUND_S: Final = 90.0
-"""A job that runs longer is taken for one that never ends."""
+"""How long to wait for a script's background jobs. A longer job is assumed to run forever."""
 
 
 class ScriptFailed(Exception):
@@ -26,12 +27,15 @@ class ScriptFailed(Exception):
 
 
 def run_init_scripts(folder: str, data_dir: str | None) -> None:
-    """Run each `.sh` file that has not run yet, by name. `data_dir` None: all. Raises ScriptFailed, OSError."""
+    """Run the `.sh` files that have not run yet, sorted by name. Without a `data_dir`, run all.
+
+    Raises ScriptFailed or OSError.
+    """
     names = sorted(
         os.path.relpath(os.path.join(place, name), folder)
         for place, _, files in os.walk(folder)
         for name in files
-        if "/.." not in place  # Kubernetes links the files of a ConfigMap from such a folder
+        if "/.." not in place  # skip Kubernetes' `..data` directories, into which a ConfigMap's files link
     )
     done_file = os.devnull if data_dir is None else os.path.join(data_dir, _DONE_FILE)
     done = []
@@ -50,7 +54,7 @@ def _run(path: str) -> None:
     log.info("running %s", path)
     with open(path, "rb") as file:
         content = file.read()
-    # Git for Windows ends lines with CR LF, which no shell accepts.
+    # Git for Windows checks out CRLF line endings, which shells do not accept.
     text = content.removeprefix(b"\xef\xbb\xbf").replace(b"\r\n", b"\n")
     is_program = text == content and text.startswith(b"#!") and os.access(path, os.X_OK)
     command = [path] if is_program else ["bash", "-c", os.fsdecode(text), path]
@@ -59,7 +63,7 @@ def _run(path: str) -> None:
     copying.start()
     if script.wait():
         raise ScriptFailed(f"{path} ended with status {script.returncode}")
-    copying.join(_BACKGROUND_S)  # jobs in the background have the same output
+    copying.join(_BACKGROUND_S)  # the output stays open until the background jobs exit
     if copying.is_alive():
         log.warning("a job of %s is still running after %g s; the broker is reported as ready", path, _BACKGROUND_S)
 

@@ -1,4 +1,4 @@
-"""Reads what is declared for the start: `--topic`, KAFKA_CREATE_TOPICS, and the file of `--seed`."""
+"""Reads a cluster's initial topics from `--topic`, KAFKA_CREATE_TOPICS and the `--seed` file."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ _FORM: Final = "NAME[:PARTITIONS[:REPLICAS[:CLEANUP_POLICY]]], such as orders:6"
 
 
 def declared(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
-    """Of several declarations of a topic, `--topic` counts, then the file. Raises ValueError, OSError."""
+    """Return the cluster's seed. Raises ValueError or OSError.
+
+    If a topic is declared more than once, `--topic` overrides the seed file, which overrides KAFKA_CREATE_TOPICS.
+    """
     seed = Seed()
     if spec.seed is not None:
         from klamm.launch.seed_file import read_seed
@@ -28,7 +31,7 @@ def declared(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
         raise ValueError(f"--seed {spec.seed} has schemas, which need --registry")
     text = environ.get(CREATE_TOPICS, "").strip().strip("\"'")
     separator = environ.get(f"{CREATE_TOPICS}_SEPARATOR") or ","
-    separator = "\n" if separator == r"$'\n'" else separator  # as the usual compose files write it
+    separator = "\n" if separator == r"$'\n'" else separator  # compose files commonly write it like this
     entries = [entry for entry in text.replace(separator, "\n").splitlines() if entry.strip()]
     topics = {topic.name: topic for topic in (parse_topic(entry, CREATE_TOPICS) for entry in entries)}
     topics |= {topic.name: topic for topic in (*seed.topics, *map(parse_topic, spec.topics))}
@@ -36,7 +39,7 @@ def declared(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
 
 
 def parse_topic(text: str, source: str = "--topic") -> NewTopic:
-    """Raises ValueError."""
+    """Parse a topic declaration such as "orders:6:3:compact". Raises ValueError, which names `source`."""
     name, *rest = (part.strip() for part in text.split(":"))
     count, factor, policy = (*rest, "", "", "")[:3]
     is_valid = re.fullmatch(r"[\w.-]+", name, re.ASCII) and len(rest) <= 3

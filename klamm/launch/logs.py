@@ -1,4 +1,4 @@
-"""The log of a node on standard error: one line per event, as text or JSON."""
+"""Configures a node's logging to standard error: one line per event, as text or JSON."""
 
 from __future__ import annotations
 

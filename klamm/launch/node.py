@@ -1,4 +1,4 @@
-"""A node in this process: the one place that assembles a `Node` from its plan."""
+"""Runs a node in this process. This is the only place that builds a `Node` from its plan."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _POLL_S: Final = 0.05
 
 
 class NodeInfo(NamedTuple):
-    """What a node reports when it serves. `urls`: those of its HTTP services, by name."""
+    """What a node reports once it is serving. `urls` has the URL of each HTTP service, by name."""
 
     node_id: int
     pid: int
@@ -49,9 +49,10 @@ class NodeInfo(NamedTuple):
 
 
 class NodeInProcess:
-    """A `NodeRunner`. A restarted node has the same disk, also in memory. Create it in its event loop.
+    """The `NodeRunner` for a node in this process. Create it in the event loop that will run the node.
 
-    `progress(done, total)` is called with the number of loaded logs. `clock` replaces real time, but not Kafka's.
+    A restarted node keeps its disk, including an in-memory one. `progress(done, total)` is called as logs are loaded.
+    `clock` replaces the node's real-time clock, but not its `kafka_clock`.
     """
 
     node: Node
@@ -67,19 +68,19 @@ class NodeInProcess:
         self._inside: NodeContext | None = None
 
     async def start(self) -> None:
-        """Raises ConfigError, LogDirError, StorageError, InvalidMetaProperties, KafkaError, ProtocolError, OSError."""
+        """Start the node, and wait until it serves. Raises one of `runner.START_ERRORS`."""
         if self.ended.done():
             self.ended = asyncio.get_running_loop().create_future()
         self._ending, self._stops_with_others = None, False
         config = self.plan.config()
-        # Clients get a port that the system chooses.
+        # With a fixed port, or without a directory in which to remember one, there is no port to reuse.
         if self.plan.in_memory or all(endpoint.port for endpoint in config.listeners.advertised_broker[:1]):
             await self._start(config)
         else:
             await self._start_on_kept_port(config)
 
     async def _start_on_kept_port(self, config: BrokerConfig) -> None:
-        """Serve on the port of the last start in this data directory, or on another one if it is in use."""
+        """Start on the port that this data directory used last time, or on any free port if that one is taken."""
         from klamm.launch import ports
 
         kept = ports.KeptPort(config.log_dirs[0])
@@ -94,7 +95,7 @@ class NodeInProcess:
         kept.keep(int(self.serving.address.rpartition(":")[2]))
 
     async def _start(self, config: BrokerConfig) -> None:
-        with collector_paused():  # a process that only runs children does not need the server
+        with collector_paused():  # imported here, because a supervisor process does not need the server
             from klamm.server.node import Node, network_of
 
         plan, services, network = self.plan, None, network_of(config)
@@ -144,14 +145,16 @@ class NodeInProcess:
         node.handed_over.add_done_callback(lambda _: self._end(node, is_clean=True))
 
     async def _complete(self, node: Node) -> None:
-        """What the plan asks of a node that runs."""
+        """Finish the startup of a running node: create users, rejoin the quorum, install fault rules, check
+        features.
+        """
         plan = self.plan
         if plan.has_scram_users and plan.node_id == 1 and "broker" in node.config.roles:
             from klamm.presets.users import create_users
 
             await create_users(node.broker, None if plan.in_memory else plan.cluster_dir or node.config.log_dirs[0])
         if plan.replaces_voter:
-            # The cluster is ready when it can lose a disk again.
+            # The cluster is only ready once it could survive losing another disk.
             log.warning("node %d has lost its data: it replaces its former voter in the quorum", node.node_id)
             while not node.metadata.log.raft.is_voter and not node.failed.done():
                 await asyncio.sleep(_POLL_S)
@@ -193,7 +196,7 @@ class NodeInProcess:
             await asyncio.shield(self._ending)
 
     def _end(self, node: Node, *, is_clean: bool) -> None:
-        """Begin to end a node, once: it can fail while it is stopped."""
+        """Begin to stop or halt the node. A second call does nothing, for example if the node fails while it stops."""
         if node is self.node and self.is_ready:
             self.is_ready = False
             if self._inside is not None:
@@ -218,7 +221,7 @@ def not_running(node: NodeRunner) -> KafkaError:
 
 
 async def result_unless_ended(result: asyncio.Future[Any], node: NodeRunner) -> Any:
-    """Raises BROKER_NOT_AVAILABLE if the node ends first."""
+    """Return the result of a call into `node`. Raises KafkaError BROKER_NOT_AVAILABLE if the node stops first."""
     try:
         await asyncio.wait([result, node.ended], return_when=asyncio.FIRST_COMPLETED)
         if result.done():

@@ -1,4 +1,4 @@
-"""Commands replace and remove only files that klamm has written. They know these by their content."""
+"""Recognizes the files that klamm has written by their content. Commands overwrite or remove only such files."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _CHECKED_BYTES: Final = 1 << 20
 
 
 def has_other_data(path: str, is_klamms: Callable[[bytes], bool]) -> bool:
-    """Whether `path` is a regular file that is neither empty nor klamm's. Raises OSError."""
+    """Return whether `path` is a non-empty regular file whose content `is_klamms` rejects. Raises OSError."""
     if not os.path.isfile(path):
         return False
     with open(path, "rb") as file:
@@ -20,7 +20,7 @@ def has_other_data(path: str, is_klamms: Callable[[bytes], bool]) -> bool:
 
 
 def json_object(data: bytes) -> dict[str, Any]:
-    """The JSON object in `data`; empty for anything else."""
+    """Parse `data` as a JSON object. Return an empty dict if it is anything else."""
     try:
         value = json.loads(data)
     except (ValueError, RecursionError):
@@ -29,7 +29,10 @@ def json_object(data: bytes) -> dict[str, Any]:
 
 
 def is_ready_file(data: bytes) -> bool:
-    """Whether a broker, a cluster or a proxy has written this. Clients' settings can have `bootstrap_servers` too."""
+    """Return whether `data` is the ready file of a broker, cluster or proxy.
+
+    The key `bootstrap_servers` alone does not prove it, because a client's settings file can have that key too.
+    """
     keys = json_object(data).keys()
     return keys == {"bootstrap_servers"} or keys >= {"bootstrap_servers", "nodes"}
 

@@ -1,7 +1,7 @@
 """Turns a `ClusterSpec` into a plan for each node: its settings, directory, ports and services.
 
-Planning checks everything that can be known before a node starts, and writes nothing to the data directory. A single
-node does not import what only clusters need.
+Planning checks everything that can be known before a node starts, and writes nothing to the data directory. Modules
+that only multi-node clusters need are imported lazily.
 """
 
 from __future__ import annotations
@@ -50,21 +50,21 @@ class NodePlan(NamedTuple):
     profile: str
     config_file: str
     properties: Sequence[Property] | None
-    """The content of `config_file`. None: the node reads the file at each start."""
+    """The parsed `config_file`. If None, the node reads the file at each startup."""
     environ: Mapping[str, str]
     overrides: Mapping[str, str]
     log_dir: str | None = None
-    """None: the settings name the directories."""
+    """The log directory, or None to use the setting log.dirs."""
     in_memory: bool = False
     host: str | None = None
-    """With `port`: replaces the address of the first listener."""
+    """`host` and `port` replace the address of the first listener."""
     port: int | None = None
     held_ports: Sequence[int] = ()
     node_id: int = 1
-    """With `roles`: the node's place in a cluster that klamm has planned. A single node has both in its settings."""
+    """`node_id` and `roles` apply to a cluster that klamm has planned. A single node takes both from its settings."""
     roles: Sequence[str] = ("broker", "controller")
     address_for_nodes: str = ""
-    """The listener that serves only nodes, with their secret, if clients have another one."""
+    """The address of the internal listener, where nodes log in with their secret. Empty if clients use it too."""
     feature_levels: Mapping[str, int] = {}
     initial_voters: str = ""
     replaces_voter: bool = False
@@ -76,14 +76,14 @@ class NodePlan(NamedTuple):
     http_hosts: Sequence[str] = ()
     faults: Sequence[str] = ()
     awaits_rules: bool = False
-    """Clients wait until the controls have given the broker its fault rules."""
+    """Whether the broker holds client requests until the controls have installed its fault rules."""
     holds_clients: bool = False
-    """Their requests wait until what is declared for the start exists."""
+    """Whether the broker holds client requests until the controls release them, for example after seeding."""
     has_scram_users: bool = False
     cluster_dir: str | None = None
 
     def config(self) -> BrokerConfig:
-        """Load the node's configuration from all sources. Raises ConfigError, OSError."""
+        """Load the node's configuration from all sources. Raises ConfigError or OSError."""
         properties = _read_properties(self.config_file) if self.properties is None else self.properties
         environ, overrides = dict(self.environ), dict(self.overrides)
         texts = _texts(properties, environ, overrides)
@@ -92,7 +92,7 @@ class NodePlan(NamedTuple):
 
             properties, environ, overrides = resolve_providers(texts, properties, environ, overrides)
         if self.in_memory or self.log_dir is not None:
-            # In a text, a comma in the path would separate two directories.
+            # `Paths` keeps a comma in the path from being read as a list separator.
             overrides["log.dirs"] = Paths.of(self.log_dir or MEMORY_DIRECTORY)
         config = BrokerConfig.load(
             profile=self.profile,
@@ -113,7 +113,11 @@ class NodePlan(NamedTuple):
 
 
 class ClusterPlan(NamedTuple):
-    """`open_directory` locks and writes the directory of a cluster. `preset`: what clients need, if it is protected."""
+    """The plans of all nodes.
+
+    `open_directory` locks and writes the cluster's data directory. `preset` has the security settings that clients
+    need, or is None without `--secure`.
+    """
 
     spec: ClusterSpec
     nodes: Sequence[NodePlan]
@@ -125,11 +129,11 @@ class ClusterPlan(NamedTuple):
 def plan_cluster(
     spec: ClusterSpec, environ: Mapping[str, str], held: Ports | None = None, placed: Sequence[LocalNode] = ()
 ) -> ClusterPlan:
-    """Plan all nodes. Raises ValueError, StorageError, InvalidMetaProperties, OSError.
+    """Plan all nodes. Raises ValueError, StorageError, InvalidMetaProperties or OSError.
 
-    `environ` has settings as for the Kafka images. `held` reserves all ports; a protected single node then also gets a
-    listener for the caller, which sends it requests. `placed`: the addresses of the nodes, if the caller has chosen
-    them.
+    `environ` can have settings in the form of the Kafka images. If `held` is given, all ports are reserved in it, and a
+    secured single node also gets an internal listener for the caller's own requests. `placed` has the nodes' addresses
+    if the caller has already chosen them.
     """
     spec.check()
     if spec.faults:
@@ -169,7 +173,10 @@ def plan_cluster(
 
 
 def nodes_in(directory: str) -> list[str]:
-    """The nodes of a cluster in a directory. A single node can have such names, too: for a topic called `node`."""
+    """Return the names of the `node-N` directories of a cluster.
+
+    The name alone is not enough: a single node's partitions of a topic called `node` look the same.
+    """
     names = sorted(os.listdir(directory)) if os.path.isdir(directory) else []
     marks = ("meta.properties", "data", "server.properties")
     return [
@@ -201,7 +208,7 @@ def _plan_single(spec: ClusterSpec, node: NodePlan, held: Ports | None) -> Clust
             node = node._replace(port=port)
         node = node._replace(services={name: each or held.take(host) for name, each in spec.services.items()})
     preset = _preset(spec, node, host, port)
-    # With settings for the connections between nodes, the user has planned these.
+    # If the user has configured the connections between nodes, do not add internal listeners.
     is_planned = "listeners" in node.overrides or any(name in texts for name in _BETWEEN_NODES)
     if preset is not None and (held is not None or not is_planned):
         free = f"{DEFAULT_HOST}:0"
@@ -247,7 +254,7 @@ def _plan_several(spec: ClusterSpec, common: NodePlan, ports: Ports, placed: Seq
         plan = _plan_member(common, node, nodes, directory)._replace(services=services.get(node.node_id, {}))
         for_nodes = node.address if node.port else "", node.quorum_address if node.controller_port else ""
         plan = _protected(plan, preset, clients.get(node.node_id), *for_nodes)
-        # An invalid setting is reported once, before any node starts.
+        # Loading the config here reports an invalid setting once, before any node starts.
         new_nodes[node.node_id] = NewNode(plan.properties or (), plan.config())
         if directory is not None:
             plan = plan._replace(config_file=directory.settings_file(node.node_id), properties=None)
@@ -265,10 +272,10 @@ def _place_nodes(
     directory: ClusterDirectory | None,
     ports: Ports,
 ) -> tuple[list[LocalNode], dict[int, Address]]:
-    """The nodes with their addresses, and those of the brokers for clients.
+    """Choose the ports. Return the nodes with their addresses, and each broker's address for clients.
 
-    Ports are consecutive from `spec.port`, brokers first, or free ones. Controllers keep the ports that are in the
-    metadata, and the others skip these.
+    Ports are consecutive from `spec.port`, brokers first, or any free ports if that is 0. Controllers keep the ports
+    that are stored in the metadata, and the numbering skips those.
     """
     from klamm.launch.ports import is_free
     from klamm.server.config.sources.local_cluster import CLIENTS, LocalNode
@@ -279,14 +286,14 @@ def _place_nodes(
         if port == first:
             raise ConfigError("--port", first, f"another port: this one belongs to the controller of node {node_id}")
         if not is_free(DEFAULT_HOST, port):
-            # The brokers would take whatever listens there for their controller, such as the original of a copy.
+            # The brokers would mistake that program for their controller, for example if this directory is a copy.
             raise OSError(
                 errno.EADDRINUSE,
                 f"the controller of node {node_id} must keep port {port}, which is in use: stop the program that has "
                 "it, such as a copy of this cluster",
             )
         ports.take(DEFAULT_HOST, port)
-    # A protected cluster and one in a test use the numbers for their clients only.
+    # In secured clusters and test clusters, only the client listeners get consecutive ports.
     is_numbered = bool(first) and spec.secure is None and not ports.is_for_test
     wanted = dict.fromkeys(brokers, 0)
     numbers = (port for port in itertools.count(first) if port not in fixed.values())
@@ -314,9 +321,10 @@ def _place_nodes(
 
 
 def _initial_voters(spec: ClusterSpec, nodes: Sequence[LocalNode], directory: ClusterDirectory | None) -> str:
-    """The dynamic voters of a new cluster; "" if the cluster is not new, or has static voters.
+    """Return the dynamic voters to format a new cluster with, or "" if it is not new or has static voters.
 
-    In memory the voters are static by default: a node that is restarted there is empty, and cannot prove who it was.
+    In-memory clusters have static voters by default: a restarted node has lost its directory id, so a dynamic quorum
+    would not recognize it.
     """
     if directory is not None and (directory.initial_voters is not None or not directory.is_new):
         return directory.initial_voters or ""
@@ -345,11 +353,11 @@ def _plan_member(
     return plan._replace(properties=[Property(name, value, lines.get(name, 0)) for name, value in settings.items()])
 
 
-# -- both --
+# -- single nodes and clusters --
 
 
 def _preset(spec: ClusterSpec, node: NodePlan, host: str, port: int) -> Preset | None:
-    """Create missing certificates, and warn of the security settings of the user that the preset replaces."""
+    """Return the `--secure` preset, creating missing certificates. Warn about user settings that it replaces."""
     if spec.secure is None:
         return None
     from pathlib import Path
@@ -365,7 +373,9 @@ def _preset(spec: ClusterSpec, node: NodePlan, host: str, port: int) -> Preset |
 
 
 def _with_secret(plan: NodePlan, spec: ClusterSpec) -> NodePlan:
-    """With the secret by which the nodes know each other: the user's, that of the folder of `secure`, or a new one."""
+    """Return the plan with the nodes' shared secret: the user's, else the one in the `secure` directory, else a new
+    one.
+    """
     from klamm.server.security.node_secret import VARIABLE, new_secret, secret_from
 
     secret = secret_from(plan.environ)
@@ -381,9 +391,10 @@ def _with_secret(plan: NodePlan, spec: ClusterSpec) -> NodePlan:
 def _protected(
     plan: NodePlan, preset: Preset | None, clients: Address | None, brokers: str, controllers: str
 ) -> NodePlan:
-    """With the preset on the listener for `clients`. Those at `brokers` and `controllers` then serve only nodes.
+    """Return the plan with the preset applied to the client listener.
 
-    The preset overrides the user's file and variables, but not the user's overrides.
+    The listeners at `brokers` and `controllers` then accept only nodes. The preset takes precedence over the user's
+    properties file and environment, but not over `--override`.
     """
     from klamm.server.security.node_secret import for_quorum, secret_from
 
@@ -408,6 +419,6 @@ def _read_properties(path: str) -> list[Property]:
 
 
 def _texts(properties: Sequence[Property], environ: Mapping[str, str], overrides: Mapping[str, str]) -> dict[str, str]:
-    """All settings that the user has given, as they are written."""
+    """Return all settings that the user has given, unparsed."""
     texts = {entry.name: entry.value for entry in properties}
     return texts | {variable.name: variable.value for variable in settings_from(environ)} | dict(overrides)

@@ -1,8 +1,8 @@
-"""Chooses the ports of a cluster: nodes must know each other's ports before they listen.
+"""Chooses and reserves a cluster's ports, because nodes must know each other's ports before they listen.
 
-Until then a second bound socket reserves each free port. A cluster in a test also keeps all its ports while a node is
-stopped: that socket never listens, so connections are refused. macOS and the BSDs would drop them silently instead, so
-there the ports are only reserved until the nodes listen.
+A port is reserved by binding a second socket that never listens. A test cluster keeps its reservations while a node is
+stopped, so that connections are refused and no other process takes the port. On macOS and the BSDs, such a socket would
+drop connections silently, so there the reservations last only until the nodes listen.
 """
 
 from __future__ import annotations
@@ -26,7 +26,10 @@ _HOLDERS_REFUSE: Final = sys.platform in ("linux", "win32")
 
 
 class Ports:
-    """The ports of one cluster. They are reserved until the nodes listen; with `is_for_test` until `release`."""
+    """The reserved ports of one cluster.
+
+    They are held until the nodes listen, or with `is_for_test` until `release`.
+    """
 
     def __init__(self, *, is_for_test: bool = False) -> None:
         self.is_for_test = is_for_test
@@ -38,10 +41,10 @@ class Ports:
         return list(self._holders)
 
     def take(self, host: str, port: int = 0) -> int:
-        """Take a port, or any free one for 0, and return it. Raises OSError if it is in use."""
+        """Reserve `port`, or any free port if it is 0, and return it. Raises OSError if it is in use."""
         if port:
             _bound(host, port, is_shared=False).close()
-            if not self.is_for_test:  # two commands that both reserved a number would both listen there
+            if not self.is_for_test:  # a shared reservation would let two commands listen on the same port
                 self._numbered.add(port)
                 return port
         while True:
@@ -54,7 +57,7 @@ class Ports:
                 return taken
 
     def nodes_listen(self) -> None:
-        """All nodes have started."""
+        """Release the reservations now that all nodes listen, unless a test cluster keeps them."""
         if not (self.is_for_test and _HOLDERS_REFUSE):
             self.release()
 
@@ -65,9 +68,9 @@ class Ports:
 
 
 class KeptPort:
-    """The port of `--port 0` in the directory of a single node, so that clients find it again after a restart.
+    """Remembers the port that `--port 0` chose in the data directory, so that clients find the node after a restart.
 
-    `port` is that of the last such start; 0 if there was none. Kafka ignores the file.
+    `port` is the remembered port, or 0 if there is none. Kafka ignores the file.
     """
 
     def __init__(self, log_directory: str) -> None:
@@ -81,7 +84,7 @@ class KeptPort:
             self.port = int(text)
 
     def keep(self, port: int) -> None:
-        """Keep the port of a node that has started."""
+        """Store the port of a node that has started."""
         if port == self.port:
             return
         if self.port:
@@ -106,7 +109,7 @@ def _bound(host: str, port: int, *, is_shared: bool) -> socket.socket:
     try:
         SYSTEM.prepare_binding(bound, is_shared)  # otherwise another process can take the port before the node listens
         bound.bind((host, port))
-    except (OSError, TypeError) as error:  # TypeError: the name of the host cannot be encoded
+    except (OSError, TypeError) as error:  # TypeError: the host name cannot be encoded
         bound.close()
         raise cannot_listen((host, port), error) if isinstance(error, OSError) else not_a_host(host) from None
     return bound

@@ -26,7 +26,7 @@ _LEAVE_TIMEOUT_S: Final = 10.0
 
 
 class NodeEnded(Exception):
-    """A node has ended before the cluster was ready. `output`: the last lines of its process."""
+    """A node exited before the cluster was ready. `output` has the last lines of its log."""
 
     def __init__(self, message: str, output: str = "") -> None:
         super().__init__(message)
@@ -36,7 +36,7 @@ class NodeEnded(Exception):
 START_ERRORS: Final = (
     ValueError, LogDirError, StorageError, InvalidMetaProperties, ProtocolError, KafkaError, OSError, NodeEnded
 )  # fmt: skip
-"""Why planning or starting can fail without a fault of klamm. `error_text` has the message for the user."""
+"""The exceptions with which planning or startup reports a user's error. `error_text` formats them."""
 
 
 def error_text(error: BaseException) -> str:
@@ -46,47 +46,47 @@ def error_text(error: BaseException) -> str:
 
 
 class NodeRunner(Protocol):
-    """Runs one node, any number of times. `leave`, `stop` and `kill` do nothing if it is not running."""
+    """Runs one node, and can restart it. `leave`, `stop` and `kill` do nothing if the node is not running."""
 
     plan: NodePlan
     is_ready: bool
     serving: NodeInfo
-    """The report of its last start."""
+    """The node's id, address and URLs from its latest startup."""
     ended: asyncio.Future[str]
-    """Resolved when this run has ended: with the reason, or with "" if nothing went wrong."""
+    """Resolves when the current run ends: with the reason for a failure, or with "" after a normal stop."""
 
     async def start(self) -> None:
-        """Return when the node serves."""
+        """Start the node, and wait until it serves."""
 
     async def call(self, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
-        """Run a part of a control inside the node; see `klamm.control`."""
+        """Run a control's function inside the node, and return its result. See `klamm.control`."""
 
     async def leave(self) -> None:
-        """Hand over its partitions because all nodes are about to stop."""
+        """Give up the node's leaderships, because all nodes are about to stop."""
 
     async def stop(self) -> None:
-        """Stop cleanly: other nodes become the leaders before its connections close."""
+        """Stop the node cleanly: other nodes take over its leaderships before its connections close."""
 
     async def kill(self) -> None:
-        """End at once: no notice to other nodes, no further writes."""
+        """Stop the node immediately, without notifying other nodes and without further writes."""
 
 
 class Runner:
-    """A cluster from its start to its end. Call `stop` or `kill` also if `start` has failed or was cancelled."""
+    """Starts and stops all nodes of a cluster. Call `stop` or `kill` even if `start` has failed or was cancelled."""
 
     def __init__(self, plan: ClusterPlan, nodes: Iterable[NodeRunner], *, has_controls: bool = False) -> None:
-        """`has_controls`: the caller uses them, also if the spec has no port for them."""
+        """With `has_controls`, the controls are set up even if the spec has no control port."""
         self._has_controls = has_controls or plan.spec.control is not False
         self.control_url = ""
         self.controlled: ControlledCluster | None = None
-        """After the start, if the cluster has controls."""
+        """The cluster as controls see it. Set by `start` if the cluster has controls, a seed or shared fault rules."""
         self.plan, self.nodes = plan, list(nodes)
         self.preset = plan.preset
-        """What clients need; after the start with the address of the issuer of tokens."""
+        """The security settings for clients. `start` adds the URL of the OAuth token issuer."""
         self._resources, self._port = contextlib.AsyncExitStack(), contextlib.AsyncExitStack()
 
     async def start(self) -> None:
-        """Return when all nodes serve. Raises one of START_ERRORS."""
+        """Start all nodes, and wait until they serve. Raises one of `START_ERRORS`."""
         if self.preset is not None and self.preset.mechanism == "OAUTHBEARER":
             from pathlib import Path
 
@@ -104,7 +104,7 @@ class Runner:
                     if start.done():
                         start.result()
                 for node, start in zip(self.nodes, starts, strict=True):
-                    if start.done() and node.ended.done():  # the others may wait for it for ever
+                    if start.done() and node.ended.done():  # the other nodes might wait for it forever
                         raise NodeEnded(node.ended.result() or f"node-{node.plan.node_id} was stopped")
         finally:
             for start in starts:
@@ -118,18 +118,21 @@ class Runner:
                 self.control_url = await open_port(self.plan, self.nodes, self.controlled, self._port)
 
     async def open_private_port(self) -> str:
-        """A control port on this machine with a secret in its URL, which it returns."""
+        """Open a control port on loopback that is protected by a secret in its URL, and return the URL."""
         from klamm.launch.control_setup import open_port
 
         assert self.controlled is not None
         return await open_port(self.plan, self.nodes, self.controlled, self._port, is_private=True)
 
     async def start_node(self, node: NodeRunner) -> None:
-        """Start a node again, with what controls have set."""
+        """Restart a node, including the state that controls have set, such as fault rules."""
         await (node.start() if self.controlled is None else self.controlled.start_node(node))
 
     async def is_back(self, node: NodeRunner, stopping: asyncio.Event) -> bool:
-        """Whether a node serves again after its end. If a control has ended it, this waits for one that starts it."""
+        """Return whether a node that has stopped is running again.
+
+        If a control stopped it, wait until another control starts it or `stopping` is set.
+        """
         back = None if self.controlled is None else self.controlled.down.get(node.serving.node_id)
         if back is not None:
             stopped = asyncio.ensure_future(stopping.wait())
@@ -138,12 +141,14 @@ class Runner:
         return back is not None and not stopping.is_set()
 
     async def stop(self) -> None:
-        """Stop all nodes cleanly: brokers before separate controllers, which move their partitions."""
+        """Stop all nodes cleanly. Brokers stop before separate controllers, which they need to move their
+        leaderships.
+        """
         await self._port.aclose()
         async with self._resources:
             brokers = [node for node in self.nodes if "broker" in node.plan.roles]
-            # Brokers that are the controllers, too, hand over while all of them are running: when the first ones have
-            # stopped, the last one has no quorum, and waits for it in vain.
+            # Combined nodes give up their leaderships while all are still running. Otherwise the last one would wait
+            # forever for a quorum.
             leaving = [node for node in self.nodes if node.is_ready and "controller" in node.plan.roles]
             if len(leaving) > 1:
                 with contextlib.suppress(TimeoutError):
@@ -158,7 +163,7 @@ class Runner:
             await asyncio.gather(*(node.kill() for node in self.nodes))
 
     def ready(self) -> dict[str, Any]:
-        """The content of the ready file."""
+        """Return the content of the ready file."""
         brokers = [node.serving for node in self.nodes if "broker" in node.plan.roles]
         rows = [
             {
@@ -178,7 +183,9 @@ class Runner:
         }
 
     async def start_unless(self, stopping: asyncio.Event) -> bool:
-        """`start`. Returns False if `stopping` was set first: a start can be long, such as after a crash."""
+        """Call `start`, but cancel it and return False if `stopping` is set first. Recovery after a crash can take
+        long.
+        """
         starting, stopped = asyncio.ensure_future(self.start()), asyncio.ensure_future(stopping.wait())
         try:
             await _first_of(starting, stopped)
@@ -192,20 +199,20 @@ class Runner:
 
 
 async def serve(runner: Runner, stopping: asyncio.Event, on_ready: Callable[[], None]) -> int:
-    """Run the one node of this process until `stopping` is set or it fails. Returns the exit status."""
+    """Run this process's only node until `stopping` is set or the node fails. Return the exit status."""
     (node,) = runner.nodes
-    gc.set_threshold(50_000, 4, 500)  # a collection of the middle generation takes a few ms then
+    gc.set_threshold(50_000, 4, 500)  # keeps a collection of the middle generation at a few ms
     with collector_paused():
         import_module("klamm.server.node")
-        gc.freeze()  # modules stay, so the collection after the start need not visit them
-    sys.setswitchinterval(0.001)  # the event loop waits so long for a busy thread, after each of its system calls
+        gc.freeze()  # modules are never freed, so the next collection can skip them
+    sys.setswitchinterval(0.001)  # after each system call, the event loop can wait this long for the GIL
     try:
         if not await runner.start_unless(stopping):
             return 0
-        # Everything allocated so far stays: exclude it from garbage collection.
+        # The objects allocated so far live until exit, so exclude them from garbage collection.
         gc.collect()
         gc.freeze()
-        gc.set_threshold(15_000, 1, 4000)  # the same while a large value or schema is converted
+        gc.set_threshold(15_000, 1, 4000)  # keeps collections short while a large value or schema is converted
         on_ready()
         stopped = asyncio.ensure_future(stopping.wait())
         while True:
@@ -220,7 +227,7 @@ async def serve(runner: Runner, stopping: asyncio.Event, on_ready: Callable[[], 
 
 
 def run_main(main: Coroutine[Any, Any, int]) -> int:
-    """Run the main coroutine of a process. Returns its exit status, or 1 after printing one of START_ERRORS."""
+    """Run a process's main coroutine, and return its exit status. Print any of `START_ERRORS` and return 1."""
     from klamm.server.network.event_loop import new_event_loop
     from klamm.system.descriptors import raise_descriptor_limit
 

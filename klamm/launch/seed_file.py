@@ -1,4 +1,4 @@
-"""Reads the file of `--seed`."""
+"""Parses the `--seed` file, which declares topics, schemas and records in TOML or JSON."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _EXPECTED: Final = {str: "a string", int: "a number from 1", dict: "a table", li
 
 
 def read_seed(path: str) -> Seed:
-    """Raises ValueError, OSError."""
+    """Read and validate a seed file. Raises ValueError or OSError."""
     try:
         text = _text_of(path)
         content = LENIENT.decode(text) if text.lstrip().startswith("{") else tomllib.loads(text, parse_float=_number)
@@ -72,14 +72,14 @@ def _check(row: Any, kinds: Mapping[str, Any], what: str, required: str | None =
 
 
 def _number(text: str) -> Number:
-    """A float of TOML with its digits, as JSON writes it."""
+    """Convert a TOML float to a JSON number, keeping its digits."""
     plain = text.replace("_", "").removeprefix("+")
     return Number("NaN" if "nan" in plain else plain.replace("inf", "Infinity"))
 
 
 def _record(topic: dict[str, Any], number: int, row: Any) -> NewRecord | dict[str, Any]:
     try:
-        # TOML has no null: a record with only a key is a tombstone.
+        # TOML has no null, so a record with only a key is a tombstone.
         line: dict[str, Any] = _with_texts({"value": None, **row} if isinstance(row, dict) else {"value": row})
         for part in PARTS:
             if line.get(part) is not None and f"{part}_schema" in topic:
@@ -97,7 +97,7 @@ def _record(topic: dict[str, Any], number: int, row: Any) -> NewRecord | dict[st
 
 
 def _with_texts(value: Any) -> Any:
-    """JSON has the dates and times of TOML as texts."""
+    """Replace TOML dates and times with ISO strings, because JSON has no such types."""
     if isinstance(value, dict):
         return {name: _with_texts(item) for name, item in value.items()}
     if isinstance(value, list):

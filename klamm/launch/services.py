@@ -1,6 +1,7 @@
-"""The HTTP services of a node, and their ports: one for each, or a common one. Each is imported if it is switched on.
+"""Creates a node's HTTP services and assigns their ports. Each service has its own port or shares the `--http` port.
 
-A further service is a class with the interface `HttpService`, a row in `SERVICES`, and a field of `ClusterSpec`.
+A service is imported only if it is enabled. To add one, implement `HttpService`, and add a row to `SERVICES` and a
+field to `ClusterSpec`.
 """
 
 from __future__ import annotations
@@ -27,13 +28,13 @@ if TYPE_CHECKING:
 
 
 class ServiceContext(NamedTuple):
-    """What a new service gets. `services` has those of earlier rows that are switched on, by name."""
+    """The dependencies from which a service is built. `services` has the enabled services of earlier rows, by name."""
 
     broker: Broker
     network: Network
     services: Mapping[str, HttpService]
     registries: Mapping[int, Address]
-    """The Schema Registries of a cluster on this machine, by broker."""
+    """The addresses of the cluster's Schema Registries, by broker id."""
     consoles: Mapping[int, Address]
     is_console_remote: bool
     access: HttpAccess | None
@@ -42,12 +43,12 @@ class ServiceContext(NamedTuple):
 
     @property
     def own_headers(self) -> Mapping[str, str]:
-        """Those that identify this node to the services of others."""
+        """The headers with which this node authenticates to other nodes' services."""
         return {} if self.access is None else self.access.own_headers
 
 
 class ServiceRow(NamedTuple):
-    """`name`: the field of the spec, and the key in the ready file. `home`: the path of its URL there."""
+    """One HTTP service. `name` is its `ClusterSpec` field and its key in the ready file; `home` is its URL's path."""
 
     name: str
     new: Callable[[ServiceContext], HttpService]
@@ -95,11 +96,11 @@ SERVICES: Final = (
     ServiceRow("metrics", _new_metrics, "/metrics"),
     ServiceRow("console", _new_console, "/console/"),
 )
-"""On a common port, the first service with a path gets its requests."""
+"""All services. On the shared port, a request goes to the first one that serves its path."""
 
 
 class HttpServices:
-    """Those of one node. Raises ConfigError if its configuration does not allow them."""
+    """The HTTP services of one node. Raises ConfigError if the node's configuration does not allow them."""
 
     def __init__(self, config: BrokerConfig, plan: NodePlan) -> None:
         self._plan, peers = plan, plan.service_peers
@@ -136,12 +137,15 @@ class HttpServices:
         return [*services.values(), *ports]
 
     def urls(self) -> dict[str, str]:
-        """Name -> URL, once the node serves."""
+        """Return the URL of each service, by name. Call it once the node is serving."""
         return {row.name: self._opened[row.name].url + row.home for row in SERVICES if row.name in self._opened}
 
 
 def _protected(broker: Broker, network: Network, environ: Mapping[str, str]) -> tuple[HttpAccess | None, Network]:
-    """What protects the services of a broker, and the network for requests between them. Raises ConfigError."""
+    """Return the access control for a broker's services, if any, and the network for requests to its peers.
+
+    Raises ConfigError.
+    """
     from klamm.server.http_services import http_listener
     from klamm.server.security.node_secret import secret_from
     from klamm.server.security.permissions import authorizer_of
@@ -166,9 +170,10 @@ def _protected(broker: Broker, network: Network, environ: Mapping[str, str]) -> 
 def plan_services(
     requested: Mapping[str, int | bool], brokers: Mapping[int, Address], other_ports: Collection[int], ports: Ports
 ) -> tuple[dict[int, dict[str, int]], dict[str, list[str]]]:
-    """One of each service for each broker: their ports by broker, and `id@host:port` of all by service.
+    """Choose the port of each service on each broker. Raises ConfigError or OSError.
 
-    `brokers`: their listeners for clients. Raises ConfigError, OSError.
+    `brokers` has the brokers' client addresses. Returns the ports by broker id, and the `id@host:port` lists by
+    service.
     """
     first = first_ports(requested, [*(address.port for address in brokers.values()), *other_ports], len(brokers))
     by_broker = {
@@ -184,9 +189,10 @@ def plan_services(
 
 
 def first_ports(requested: Mapping[str, int | bool], listeners: Collection[int], brokers: int = 1) -> dict[str, int]:
-    """The first of the consecutive ports of each service that has its own; 0 for free ones. Raises ConfigError.
+    """Return the first broker's port for each service that has its own port; 0 means any free port.
 
-    `listeners`: the ports for Kafka's protocol.
+    Further brokers use the following ports. `listeners` are the ports of the Kafka listeners. Raises ConfigError on a
+    conflict.
     """
     taken = {port: "the Kafka listener" for port in listeners if port}
     ports = {name: _claim(name, port, taken, brokers) for name, port in requested.items() if port is not True}
@@ -208,7 +214,7 @@ def _claim(name: str, port: int, taken: dict[int, str], brokers: int) -> int:
 
 
 def _first_free(port: int, taken: Collection[int], brokers: int) -> int:
-    """The default port, or the next one if other services need it, such as with several brokers."""
+    """Return the first port from `port` on that begins a run of `brokers` free ports."""
     while any(each in taken for each in range(port, port + brokers)):
         port += 1
     return port

@@ -10,7 +10,7 @@ from klamm.server.config.values import ConfigError
 
 
 def read_properties(path: str) -> list[Property]:
-    """The settings of a `server.properties` file. Raises ConfigError, OSError."""
+    """Parse a `server.properties` file. Raises ConfigError or OSError."""
     with open(path, "rb") as file:
         data = file.read()
     try:
@@ -22,7 +22,10 @@ def read_properties(path: str) -> list[Property]:
 def resolve_providers(
     texts: Mapping[str, str], properties: Sequence[Property], environ: Mapping[str, str], overrides: Mapping[str, str]
 ) -> tuple[list[Property], dict[str, str], dict[str, str]]:
-    """The three sources with the values of the providers. `texts`: the settings of all three. Raises ConfigError."""
+    """Return `properties`, `environ` and `overrides` with their config provider variables resolved.
+
+    `texts` has the merged settings of all three. Raises ConfigError.
+    """
     from klamm.launch.config_providers import ConfigProviders
 
     providers = ConfigProviders(texts, environ)

@@ -1,4 +1,4 @@
-"""`ClusterSpec`: the description of a node or a cluster, as plain data. A new option is a field here."""
+"""`ClusterSpec`: the description of a node or a cluster, as plain data. Every cluster option is one of its fields."""
 
 from __future__ import annotations
 
@@ -15,25 +15,25 @@ from klamm.tuples import NamedTuple
 DEFAULT_DATA_DIR: Final = "klamm-data"
 DEFAULT_SECURE_DIR: Final = "klamm-secure"
 SHARED: Final = "http"
-"""The name of the port that has all services without a port of their own."""
+"""The name of the shared port, which serves all services that have no port of their own."""
 SERVICE_PORTS: Final = {"registry": 8081, "rest": 8082, "metrics": 9404, "console": 9021, SHARED: 8080}
 """The HTTP services with their default ports."""
 CONTROL_PORT: Final = 9080
 
 
 class ClusterSpec(NamedTuple):
-    """The fields are the options of `klamm start`, and the keys of the JSON form."""
+    """What the user wants to start. The fields are the options of `klamm start`, and the keys of its `--spec` JSON."""
 
     brokers: int | None = None
-    """None: one node, whose settings decide its roles. It can also be a part of a cluster on several machines."""
+    """The number of brokers. None means a single node whose settings decide its roles; it may join a remote cluster."""
     controllers: int = 0
-    """Separate controllers. Without them, the brokers are the controllers."""
+    """The number of separate controllers. With 0, the brokers are also the controllers."""
     restart: bool = False
     """Whether `klamm start` restarts a node that dies."""
     profile: str = TEST
     config_file: str | None = None
     settings: Mapping[str, str] = {}
-    """They override the profile, the file and the environment."""
+    """Kafka settings. They override the profile, the properties file and the environment."""
     data_dir: str | None = None
     memory: bool = False
     host: str | None = None
@@ -42,33 +42,33 @@ class ClusterSpec(NamedTuple):
     secure: str | None = None
     secure_dir: str = DEFAULT_SECURE_DIR
     registry: int | bool = False
-    """For each service: True for its default port, 0 for a free one."""
+    """Like each HTTP service: False for off, True for its default port, 0 for a free port, or a port number."""
     rest: int | bool = False
     metrics: int | bool = False
     console: int | bool = False
     http: int | bool = False
     console_remote: bool = False
     http_origins: Sequence[str] = ()
-    """Other web sites whose pages may use the HTTP services, such as "http://localhost:3000"."""
+    """The origins whose web pages may use the HTTP services, such as "http://localhost:3000"."""
     http_hosts: Sequence[str] = ()
-    """Further names under which browsers reach them, such as that of a reverse proxy."""
+    """Additional host names under which browsers reach the HTTP services, such as that of a reverse proxy."""
     release_version: str | None = None
     features: Mapping[str, int] = {}
-    """With `release_version`: the feature levels of a new cluster."""
+    """The feature levels of a new cluster, in addition to those that `release_version` selects."""
     api_versions: str | None = None
-    """The setting klamm.api.versions: a release of Kafka, or limits such as "Fetch=11", separated by commas."""
+    """Limits the API versions on offer: a Kafka release, or comma-separated limits such as "Fetch=11"."""
     faults: Sequence[str] = ()
-    """Fault rules as for `klamm proxy --fault`. Each broker applies them to its clients, and counts for itself."""
+    """Fault rules, in the syntax of `klamm proxy --fault`."""
     control: int | str | bool = False
-    """The port of the controls, as for the services, or "host:port"."""
+    """The control port: False for off, True for the default port, 0 for a free port, a port number, or "host:port"."""
     topics: Sequence[str] = ()
-    """Those that exist from the start, such as "orders:6"."""
+    """The topics to create at startup, such as "orders:6"."""
     seed: str | None = None
-    """A file with topics, schemas and records for the start."""
+    """The path of a file with topics, schemas and records to create at startup."""
 
     @classmethod
     def from_json(cls, text: str | bytes) -> ClusterSpec:
-        """Parse an object with some of the fields. null stands for the default. Raises ValueError."""
+        """Parse a JSON object with any of the fields; null selects the default. Raises ValueError."""
         values = json.loads(text)
         if not isinstance(values, dict):
             raise ValueError('expected a JSON object, such as {"brokers": 3}')
@@ -80,12 +80,12 @@ class ClusterSpec(NamedTuple):
 
     @property
     def services(self) -> dict[str, int | bool]:
-        """The HTTP services that are switched on, with their ports."""
+        """The enabled HTTP services, with their ports."""
         return {name: port for name in SERVICE_PORTS if (port := getattr(self, name)) is not False}
 
     @property
     def control_address(self) -> Address | None:
-        """None without a control port. Raises ConfigError."""
+        """The address of the control port, or None if it is off. Raises ConfigError."""
         if self.control is False:
             return None
         text = str(CONTROL_PORT if self.control is True else self.control)
@@ -95,7 +95,10 @@ class ClusterSpec(NamedTuple):
         return address
 
     def check(self) -> None:
-        """Raises ValueError if an option is invalid or contradicts another. Settings are checked with the plan."""
+        """Raise ValueError if an option is invalid or contradicts another.
+
+        Kafka settings are checked during planning.
+        """
         _check_types(self)
         if self.brokers is not None:
             from klamm.server.config.sources.local_cluster import node_ids
@@ -138,7 +141,7 @@ class ClusterSpec(NamedTuple):
             broker_rules(self.faults)
 
     def check_as_arguments(self) -> None:
-        """`check`, with the names of the fields in its messages instead of those of the flags."""
+        """Like `check`, but error messages name the fields (`data_dir`) instead of the flags (`--data-dir`)."""
         try:
             self.check()
         except ValueError as error:
@@ -146,7 +149,7 @@ class ClusterSpec(NamedTuple):
             raise ValueError(re.sub(r"--([a-z-]+)", lambda flag: flag[1].replace("-", "_"), text)) from None
 
     def feature_levels(self) -> dict[str, int]:
-        """The levels that were chosen, by feature. Raises ValueError."""
+        """Return the feature levels that the user has chosen, by feature name. Raises ValueError."""
         if self.release_version is None and not self.features:
             return {}
         from klamm.metadata.features import METADATA_VERSION, metadata_version_of
@@ -167,14 +170,14 @@ class ClusterSpec(NamedTuple):
 
 
 def check_ports(option: str, first: int, count: int) -> None:
-    """Raises ConfigError unless `count` consecutive ports can begin at `first`."""
+    """Raise ConfigError unless `first` and the `count - 1` ports after it are valid port numbers."""
     if not 0 <= first <= PORT_MAX - count + 1:
         more = f"with {count - 1} more above it, up to {PORT_MAX}" if count > 1 else f"from 0 to {PORT_MAX}"
         raise ConfigError(f"--{option}", first, f"a port {more}")
 
 
 def setting_texts(settings: Mapping[str, object]) -> dict[str, str]:
-    """Settings as text: programs often write numbers and booleans."""
+    """Convert setting values to strings, because programs often pass numbers and booleans."""
     return {name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in settings.items()}
 
 
@@ -187,7 +190,7 @@ _TYPES: Final[Mapping[str, tuple[str, tuple[type, ...]]]] = {
     **dict.fromkeys(("faults", "topics", "http_origins", "http_hosts"), ("a list of strings", (str,))),
     "control": ('true, false, a port or "host:port"', (bool, int, str)),
 }
-"""The fields that are not strings: what they expect, and their types; for a mapping or list, those of its values."""
+"""For each non-string field: a description for error messages, and the allowed types of the value or of its items."""
 
 
 def _check_types(spec: ClusterSpec) -> None:
@@ -199,4 +202,4 @@ def _check_types(spec: ClusterSpec) -> None:
             items = [None] if not isinstance(value, container) else value.values() if container is Mapping else value
         is_valid = all(bool in types if isinstance(item, bool) else isinstance(item, types) for item in items)
         if value is not default and not is_valid:
-            raise ValueError(f"{name} must be {expected}")  # without the value: settings can have passwords
+            raise ValueError(f"{name} must be {expected}")  # never show the value: settings can contain passwords

@@ -5,12 +5,12 @@
     with Cluster() as cluster:
         producer = KafkaProducer(bootstrap_servers=cluster.bootstrap_servers)
 
-`async with` works, too. `Cluster(brokers=3)` has three nodes, and each can be killed and restarted. The pytest plugin
-has the fixtures `klamm_cluster`, `klamm_module_cluster` and `klamm_session_cluster`, and the marker `klamm`.
+`async with` works too. `Cluster(brokers=3)` has three nodes, each of which can be killed and restarted. The pytest
+plugin provides the fixtures `klamm_cluster`, `klamm_module_cluster` and `klamm_session_cluster`, and the marker
+`klamm`.
 
-Begin with `cluster.py`. `cluster_thread.py` runs the nodes beside the test, and `cluster_process.py` moves that to a
-child process. `threads.py` serves async tests, `forks.py` forked children, and `logs.py` keeps the brokers out of the
-test's log.
+To read the code, begin with `cluster.py`. `cluster_thread.py` runs the nodes on a thread of the test process, and
+`cluster_process.py` runs that thread in a child process instead.
 """
 
 import sys
@@ -19,18 +19,18 @@ from typing import TYPE_CHECKING, Any
 __all__ = ["Cluster", "ClusterError", "ClusterNode", "ControlError", "Fault"]
 
 prefers_child = False
-"""Whether a cluster without the argument `process` runs in a child process. The pytest plugin sets it."""
+"""The default for clusters without a `process` argument: run in a child process. The pytest plugin sets it."""
 engine_choice: dict[str, str] = {}
-"""The arguments `engine`, `provider` and `kafka_home` of a cluster that has none. The pytest plugin sets them."""
+"""The defaults for `Cluster`'s arguments `engine`, `provider` and `kafka_home`. The pytest plugin sets them."""
 reset_keeps: list[str] = []
-"""The argument `keep` of a `reset()` that has none. The pytest plugin sets it."""
+"""The default for `reset`'s argument `keep`. The pytest plugin sets it."""
 watchers: list[Any] = []
-"""Each cluster calls their methods `started`, `stopping`, `added` and `lacks`. The pytest plugin adds one."""
+"""Listeners that each cluster notifies through `started`, `stopping`, `added` and `lacks`. The pytest plugin is one."""
 
 if TYPE_CHECKING:
     from klamm.testing.cluster import Cluster, ClusterError, ClusterNode, ControlError, Fault
 else:
-    # Every run of pytest imports this package for the plugin, also if no test needs a cluster.
+    # Import lazily: every pytest run imports this package for the plugin, even if no test needs a cluster.
 
     def __getattr__(name: str) -> object:
         if name not in __all__:
@@ -45,5 +45,5 @@ else:
         return getattr(cluster, name)
 
     def __dir__() -> list[str]:
-        # freezegun reads all names of all modules, and would load the server.
+        # freezegun reads every attribute of every module, which would import the server.
         return sorted({*globals(), *(() if "freezegun" in sys.modules else __all__)})

@@ -1,7 +1,4 @@
-"""`Cluster`: the nodes of a `ClusterSpec` for a test, on a thread of this process or in child processes.
-
-Topics are created and deleted with Kafka's requests, in the same way for both.
-"""
+"""`Cluster`: a Kafka cluster for a test, running on a thread of this process or in child processes."""
 
 from __future__ import annotations
 
@@ -39,12 +36,12 @@ if TYPE_CHECKING:
     from klamm.testing.cluster_process import ClusterProcess
 
 _SETTLE_PARTITION_S: Final = 0.05
-"""Added for each partition that a broker has to create, for busy machines."""
+"""The extra time allowed for each partition that a broker has to create, for busy machines."""
 _POLL_S: Final = 0.002
 _CLIENT_ID: Final = "klamm-node-test"
-"""That of a node: no fault rule applies to it."""
+"""The client id of `Cluster`'s own requests. It marks them as a node's, so no fault rule applies to them."""
 _SHARED_DESCRIPTORS_MIN: Final = 1024
-"""With fewer, the broker and the test would take them from each other."""
+"""With a lower limit on open files, the cluster runs in a child process so that it cannot exhaust the test's."""
 
 
 class InvalidArgumentError(ClusterError, ValueError):
@@ -52,12 +49,20 @@ class InvalidArgumentError(ClusterError, ValueError):
 
 
 class ClusterNode:
-    """One node of a running cluster. It keeps its ports and its data when it is restarted."""
+    """One node of a running cluster, as found in `Cluster.nodes`. It keeps its ports and its data across restarts.
+
+    Example:
+        ```python
+        node = cluster.nodes[cluster.leader("orders")]
+        node.kill()
+        node.start()
+        ```
+    """
 
     def __init__(self, background: ClusterThread | ClusterProcess, node: NodeStatus) -> None:
         self.node_id = node.serving.node_id
         self.roles = tuple(node.plan.roles)
-        """`broker`, `controller`, or both."""
+        """The node's roles: "broker", "controller", or both."""
         self._background, self._owner = background, os.getpid()
 
     @property
@@ -71,12 +76,12 @@ class ClusterNode:
 
     @overridable
     def urls(self) -> Mapping[str, str]:
-        """The URLs of its HTTP services, by name: "registry", "rest", "metrics", "console"."""
+        """The URLs of the node's HTTP services, by name: "registry", "rest", "metrics" and "console"."""
         return self._node.serving.urls
 
     @overridable
     def pid(self) -> int:
-        """The id of its process."""
+        """The id of the process that runs the node."""
         if not self._node.serving.pid:
             _not_offered("pid is not offered with Kafka in a container: choose the provider jars")
         return self._node.serving.pid
@@ -86,7 +91,7 @@ class ClusterNode:
         return self._node.is_running
 
     def _connect(self) -> Client:
-        """A client with all rights. Raises ClusterError if another cluster has the node's address."""
+        """Return a super user client for this node. Raises ClusterError if another cluster answers at its address."""
         from klamm.client.blocking import Client
         from klamm.server.security.node_secret import node_login, secret_from
 
@@ -101,24 +106,27 @@ class ClusterNode:
         return client
 
     def start(self) -> None:
-        """Start it after `stop` or `kill`, and wait until it serves. Raises ClusterError if it is running."""
+        """Start the node after `stop` or `kill`, and wait until it serves. Raises ClusterError if it is running."""
         self._check(is_running=False)
         with _real_files(self._background):
             self._background.start_node(self.node_id)
 
     def stop(self) -> None:
-        """Stop it cleanly, like SIGTERM: others become leaders. Raises ClusterError if it is not running."""
+        """Stop the node cleanly, like SIGTERM: other brokers take over first.
+
+        Raises ClusterError if it is not running.
+        """
         self._check(is_running=True)
         with _real_files(self._background):
             self._background.stop_node(self.node_id)
 
     def kill(self) -> None:
-        """End it at once, like SIGKILL, without notice to others. Raises ClusterError if it is not running."""
+        """Stop the node immediately, like SIGKILL. Raises ClusterError if it is not running."""
         self._check(is_running=True)
         self._background.kill_node(self.node_id)
 
     def restart(self) -> None:
-        """`stop` and `start`."""
+        """Stop the node cleanly, and start it again."""
         self.stop()
         self.start()
 
@@ -206,21 +214,24 @@ class Cluster(Controls):
             self._spec.check_as_arguments()
         except ValueError as error:
             raise InvalidArgumentError(str(error)) from None
-        self._spec = self._spec._replace(features=dict(self._spec.features))  # any mapping; a child gets it pickled
+        self._spec = self._spec._replace(features=dict(self._spec.features))  # a plain dict, so that it can be pickled
         self._process = process
         self._background: ClusterThread | ClusterProcess | None = None
         self._owner = 0
-        """The process that has started the cluster."""
+        """The id of the process that started the cluster."""
         self._nodes: dict[int, ClusterNode] = {}
 
     def _needs_host(self) -> bool:
-        """Whether the cluster runs in a child process. Raises ClusterError if it must, and may not."""
-        if self._kafka is not None:  # the child ends Kafka when this process is killed
+        """Return whether the cluster must run in a child process.
+
+        Raises ClusterError if `process=False` forbids that.
+        """
+        if self._kafka is not None:  # the child stops Kafka even if this process is killed
             return True
         patched = _patched_by_greenlets()
         if self._process is None:
             is_crowded = SYSTEM.highest_descriptor_limit() < _SHARED_DESCRIPTORS_MIN
-            # cryptography keeps the class `datetime` that it meets first, and freezegun's would break later tests.
+            # cryptography caches the first `datetime` class it sees, and freezegun's fake would break later tests.
             if self._spec.secure and getattr(sys.modules.get("freezegun.api"), "freeze_factories", None):
                 return True
             return testing.prefers_child or bool(patched) or fake_files.is_in_use() or is_crowded
@@ -241,7 +252,7 @@ class Cluster(Controls):
 
     @overridable
     def engine(self) -> str:
-        """ "klamm" or "kafka"."""
+        """What runs the cluster: "klamm" or "kafka"."""
         return "klamm" if self._kafka is None else "kafka"
 
     @property
@@ -256,28 +267,32 @@ class Cluster(Controls):
 
     @property
     def bootstrap_servers(self) -> str:
-        """For the `bootstrap_servers` of clients: "host:port", separated by commas."""
+        """The value for a client's `bootstrap.servers`: the "host:port" of each broker, separated by commas."""
         return ",".join(node.bootstrap_servers for node in self._brokers)
 
     @overridable
     def registry_url(self) -> str:
-        """The Schema Registry of the first broker that runs. Like the other URLs, ClusterError without the service."""
+        """The URL of the Schema Registry on the first running broker. Raises ClusterError without `registry=True`."""
         return self._url("registry")
 
     @overridable
     def rest_url(self) -> str:
+        """The URL of the REST API on the first running broker. Raises ClusterError without `rest=True`."""
         return self._url("rest")
 
     @overridable
     def metrics_url(self) -> str:
+        """The URL of the first running broker's Prometheus metrics. Raises ClusterError without `metrics=True`."""
         return self._url("metrics")
 
     @overridable
     def console_url(self) -> str:
+        """The URL of the web console on the first running broker. Raises ClusterError without `console=True`."""
         return self._url("console")
 
     @overridable
     def control_url(self) -> str:
+        """The URL of the control port, for other processes. Raises ClusterError without `control=True`."""
         if not (url := self._running().control_url):
             raise ClusterError("the control port is off: use Cluster(control=True)")
         return url
@@ -290,7 +305,7 @@ class Cluster(Controls):
 
     @overridable
     def client_config(self) -> dict[str, str]:
-        """The settings of a client with all rights, by the names of librdkafka: `Producer(cluster.client_config)`."""
+        """The librdkafka settings of a super user client, as in `confluent_kafka.Producer(cluster.client_config)`."""
         if (preset := self._running().preset) is None:
             return {"bootstrap.servers": self.bootstrap_servers}
         from klamm.presets.snippets import librdkafka
@@ -299,7 +314,7 @@ class Cluster(Controls):
 
     @overridable
     def client_properties(self) -> str:
-        """The same as a properties file, for Java clients and Kafka's tools."""
+        """The content of a properties file for a super user client, for Java clients and Kafka's tools."""
         if (preset := self._running().preset) is None:
             return f"bootstrap.servers={self.bootstrap_servers}\n"
         from klamm.presets.snippets import properties
@@ -333,7 +348,10 @@ class Cluster(Controls):
         return self
 
     def stop(self) -> None:
-        """Stop all nodes. Only a given `data_dir` remains. Can be called again, and does nothing in a forked child."""
+        """Stop all nodes, and remove all data except a `data_dir` that you have given.
+
+        Calling it again does nothing, and so does calling it in a forked child.
+        """
         try:
             for watcher in testing.watchers if self._background is not None and os.getpid() == self._owner else ():
                 watcher.stopping(self)
@@ -357,7 +375,7 @@ class Cluster(Controls):
             was_running = self._background is not None
             self.start()
             if not was_running:
-                on_cancel(self.stop)  # the block is not entered, so nothing else would stop it
+                on_cancel(self.stop)  # `__aexit__` will not run, so nothing else would stop it
 
         await in_background(start)
         return self
@@ -386,7 +404,7 @@ class Cluster(Controls):
             rows = [row for topic in client.run(topics.list_topics()) if topic.name == name for row in topic.partitions]
             if not rows or any(row.leader_id < 0 for row in rows):
                 return False
-            led = [(name, row.index) for row in rows if row.leader_id == node_id]  # a broker creates them gradually
+            led = [(name, row.index) for row in rows if row.leader_id == node_id]  # a broker creates its logs gradually
             return len(client.run(offsets.list_offsets(led, offsets.EARLIEST, is_partial=True))) == len(led)
 
         replicas = -1 if replication_factor is None else replication_factor
@@ -396,8 +414,8 @@ class Cluster(Controls):
         )
         given = {"partitions": partitions, "replication_factor": replication_factor, "config": settings}
         if self._kafka is not None and os.getpid() == self._owner:
-            # Only the control's own note tells a topic of this test from one that a client has had created.
-            with contextlib.suppress(ControlError):  # Kafka's error follows
+            # Only the control can tell the test's own topic from one that a client has auto-created.
+            with contextlib.suppress(ControlError):  # the request below raises Kafka's error
                 self.control("create_topic", topic=name, **given)
                 self._await_everywhere(is_applied, partitions)
                 return
@@ -407,14 +425,14 @@ class Cluster(Controls):
         except KafkaError as error:
             if error.code != errors.TOPIC_ALREADY_EXISTS or os.getpid() != self._owner:
                 raise
-            try:  # a client may have had it created after a reset
+            try:  # a client may have auto-created it after a reset
                 self.control("create_topic", topic=name, **given)
             except ControlError as refusal:
                 raise (refusal if refusal.status == TIMED_OUT else error) from None
         self._await_everywhere(is_applied, partitions)
 
     def topics(self) -> list[str]:
-        """The names of all topics except internal ones, also that of the Schema Registry; sorted."""
+        """Return the sorted names of all topics, except internal topics and the Schema Registry's `_schemas`."""
         from klamm.client.topics import list_topics
 
         with self._client() as client:
@@ -422,7 +440,10 @@ class Cluster(Controls):
         return [name for name in names if name != "_schemas" or "registry" not in self._brokers[0].urls]
 
     def leader(self, topic: str, partition: int = 0) -> int:
-        """The node id of a partition's leader, or -1 without one. Raises KafkaError (UNKNOWN_TOPIC_OR_PARTITION)."""
+        """Return the node id of a partition's leader, or -1 if it has none.
+
+        Raises KafkaError (UNKNOWN_TOPIC_OR_PARTITION) if the partition does not exist.
+        """
         from klamm.client.routing import NoSuchPartition
         from klamm.client.topics import list_topics
 
@@ -441,7 +462,7 @@ class Cluster(Controls):
 
                 return forks.call(background, name, arguments)
             raise ClusterError(f"only the process that started the cluster can call {name}; others use control=True")
-        # Not for the others: the application under test runs during a wait.
+        # Pause pyfakefs only to start a node. During other controls, such as a wait, the application keeps running.
         with _real_files(background) if name == "node" else contextlib.nullcontext():
             try:
                 return background.control(name, arguments)
@@ -470,7 +491,7 @@ class Cluster(Controls):
 
 
 _RUNNING: Final = WeakKeyDictionary["ClusterThread | ClusterProcess", int]()
-"""The running clusters, each with the id of the process that has started it."""
+"""The running clusters, each with the id of the process that started it."""
 
 
 def _before_fork() -> None:
@@ -493,12 +514,12 @@ if sys.platform != "win32":
 
 
 def _number(value: Any) -> Any:
-    """Convert a string of digits. The spec checks all other values."""
+    """Convert a string of digits to an int. Other values are returned unchanged, for the spec to check."""
     return int(value) if isinstance(value, str) and value.isascii() and value.strip().isdigit() else value
 
 
 def kafka_of(engine: object, provider: object, home: object) -> KafkaChoice | None:
-    """None for klamm. Raises ValueError."""
+    """Return the Kafka that these arguments and pytest's options select, or None for klamm. Raises ValueError."""
     given = {"engine": engine, "provider": provider, "kafka_home": home}
     given = {name: value for name, value in given.items() if value is not None}
     if given in ({}, {"engine": "klamm"}) and (given or not testing.engine_choice):
@@ -509,7 +530,7 @@ def kafka_of(engine: object, provider: object, home: object) -> KafkaChoice | No
 
 
 def _skip(reason: str) -> None:
-    """Under pytest, skip the test."""
+    """Skip the current test, if it runs under pytest."""
     for watcher in testing.watchers:
         watcher.lacks(reason)
 
@@ -520,11 +541,11 @@ def _not_offered(reason: str) -> NoReturn:
 
 
 def _patched_by_greenlets() -> set[str]:
-    """The modules of Python that gevent or eventlet has patched."""
+    """Return the names of the standard modules that gevent or eventlet has monkey-patched."""
     by_gevent = getattr(sys.modules.get("gevent.monkey"), "saved", ())
     return {*by_gevent, *getattr(sys.modules.get("eventlet.patcher"), "already_patched", ())}
 
 
 def _real_files(background: ClusterThread | ClusterProcess) -> contextlib.AbstractContextManager[None]:
-    """For work of the cluster's thread in which Python's own modules use files or start processes."""
+    """Pause pyfakefs while the cluster's thread makes the standard library use files or start processes."""
     return fake_files.paused() if isinstance(background, ClusterThread) else contextlib.nullcontext()

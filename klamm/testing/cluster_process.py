@@ -1,9 +1,9 @@
-"""A whole cluster in one child process, if it cannot share the test's: `ClusterProcess` in the parent, and `main` in
-the child.
+"""Runs a whole cluster in one child process: `ClusterProcess` is the parent's side, and `main` is the child's.
 
-The child has the `ClusterThread`, with its ports, its temporary directories and its data in memory. The parent needs no
-thread and no event loop, which gevent does not leave it. Each line on the pipes is a numbered call or its result. The
-child also stops when its input closes, so it ends with its parent. It logs to the parent's standard error.
+This is for tests whose process cannot host a cluster, for example under gevent. The child has the `ClusterThread`, with
+its ports, temporary directories and in-memory data, so the parent needs no thread and no event loop. Each line on the
+pipes is a numbered call or its result. The child stops when its input closes, so it exits with its parent. It logs to
+the parent's standard error.
 """
 
 from __future__ import annotations
@@ -31,17 +31,17 @@ if TYPE_CHECKING:
     from klamm.presets.preset import Preset
 
 _ARGUMENTS: Final = ("-P", "-m", "klamm.testing.cluster_process")
-"""-P: a module in the user's folder must not replace one of Python's."""
+"""The interpreter's arguments. -P keeps modules in the user's working directory from shadowing Python's own."""
 _MARK: Final = b"klamm "
-"""Lines without it were printed while Python started, such as by a sitecustomize.py."""
+"""The prefix of protocol lines. Other lines are ignored, such as the output of a sitecustomize.py."""
 _POLL_S: Final = 0.005
 
 
 class ClusterProcess:
-    """The methods of `ClusterThread`, for one in a child process. Several threads can call them."""
+    """A proxy for a `ClusterThread` in a child process. Its methods are thread-safe."""
 
     def __init__(self, spec: ClusterSpec, *, as_processes: bool, kafka: KafkaChoice | None = None) -> None:
-        """Return when all nodes serve. Raises ClusterError."""
+        """Start the cluster, and wait until all nodes serve. Raises ClusterError."""
         try:
             self._process = SYSTEM.spawn_python(_ARGUMENTS, os.environ)
         except OSError as error:
@@ -52,7 +52,7 @@ class ClusterProcess:
         self._numbers, self._results = itertools.count(), dict[int, Any]()
         self._writing, self._reading = threading.Lock(), threading.Lock()
         try:
-            # Not the class: pickle refuses it if pyfakefs has unloaded its module.
+            # Send plain tuples: pickle refuses a class whose module pyfakefs has unloaded.
             started: tuple[Preset | None, str] = self._call("start", tuple(spec), as_processes, kafka and tuple(kafka))
             self.preset, self.control_url = started
             self._nodes: dict[int, NodeStatus] = self._call("nodes")
@@ -62,13 +62,13 @@ class ClusterProcess:
 
     def stop(self) -> None:
         try:
-            with contextlib.suppress(ClusterError):  # it has ended already
+            with contextlib.suppress(ClusterError):  # it has already exited
                 self._call("stop")
         finally:
             self._close()
 
     def nodes(self) -> dict[int, NodeStatus]:
-        """In a forked child, which must not use the pipes, as they were at the fork."""
+        """Return the status of each node. A forked child must not use the pipes, so it gets the status at the fork."""
         if os.getpid() == self._parent:
             try:
                 self._nodes = self._call("nodes")
@@ -93,16 +93,19 @@ class ClusterProcess:
 
     def _change(self, method: str, node_id: int) -> None:
         self._call(method, node_id)
-        self.nodes()  # for a child that is forked next
+        self.nodes()  # refreshes the status that a forked child inherits
 
     def _call(self, method: str, *arguments: object) -> Any:
-        """Raises what the method raises, and ClusterError if the child has ended."""
+        """Call a method of the child's `ClusterThread`.
+
+        Raises its exception, or ClusterError if the child has exited.
+        """
         with self._writing:
             number = next(self._numbers)
             _write(self._calls, (number, method, arguments))
         if method == "control":
             on_cancel(lambda: self._cancel(number))
-        # One of the waiting threads reads for all.
+        # One waiting thread at a time reads the responses for all threads.
         while number not in self._results:
             if self._reading.acquire(timeout=_POLL_S):
                 try:
@@ -115,7 +118,7 @@ class ClusterProcess:
         return result
 
     def _cancel(self, number: int) -> None:
-        """Ask the child to end a call. It then responds to that call with an error."""
+        """Ask the child to cancel a call. The child then responds to that call with an error."""
         with self._writing:
             _write(self._calls, (number, "cancel", ()))
 
@@ -128,7 +131,7 @@ class ClusterProcess:
         self._results[number] = result
 
     def _close(self) -> None:
-        """End the child. A forked child may have its input open, so it is also told to stop."""
+        """Stop the child. Closing its input is not enough, because a forked process may still have the pipe open."""
         import subprocess
 
         _write(self._calls, None)
@@ -143,14 +146,14 @@ class ClusterProcess:
 
 
 def _write(pipe: IO[bytes], message: object) -> None:
-    # The other side may have ended, or this one may have closed the pipe.
+    # The other side may have exited, or this side may have closed the pipe.
     with SYSTEM.without_sigpipe(), contextlib.suppress(OSError, ValueError):
         pipe.write(b"\n" + _MARK + b64encode(pickle.dumps(message)) + b"\n")
         pipe.flush()
 
 
 def _read(pipe: IO[bytes]) -> Any:
-    """The next message; None at the end."""
+    """Return the next message, or None at the end of the stream."""
     while line := pipe.readline():
         if line.startswith(_MARK) and line.endswith(b"\n"):
             return pickle.loads(b64decode(line[len(_MARK) :]))  # safe: the pipe has only data from this module
@@ -166,7 +169,7 @@ def _start(spec: tuple[Any, ...], as_processes: bool, kafka: Any, *, on_begin: C
 
 
 def main() -> None:
-    """The child."""
+    """Serve the parent's calls in the child process."""
     writing, started = threading.Lock(), list[ClusterThread]()
     running: dict[int, Cancellation] = {}
 
@@ -191,12 +194,12 @@ def main() -> None:
                 number, method, _ = call
                 if method == "cancel":
                     running.get(number, Cancellation()).cancel()
-                else:  # on a thread, as the start of one node can wait for that of another
+                else:  # on a thread, because starting one node can wait for the start of another
                     running[number] = Cancellation()
                     threading.Thread(target=execute, args=call, daemon=True).start()
         finally:
             for background in started:
-                with contextlib.suppress(Exception):  # the parent has got the error of its start
+                with contextlib.suppress(Exception):  # the parent already has the startup error
                     background.stop()
 
 

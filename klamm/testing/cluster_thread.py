@@ -1,4 +1,4 @@
-"""A running cluster: its event loop on a thread of this process, and its nodes in that loop or as child processes."""
+"""Runs a cluster's event loop on a thread of this process. The nodes run in that loop or as child processes."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _KAFKA_TIMEOUT_S: Final = 60.0
 _RUN_TO_THE_END: Final = frozenset({"reset", "restore", "advance", "compact", "node", "fault", "clear"})
 """The controls that a cancellation does not interrupt: they change the cluster in several steps."""
 _QUICK: Final[Mapping[str, str]] = {
-    # Kafka's timeouts of seconds are for networks; these nodes share a machine.
+    # Kafka's default timeouts allow for a network, but these nodes share a machine.
     "controller.quorum.election.timeout.ms": "60",
     "controller.quorum.election.backoff.max.ms": "60",
     "controller.quorum.fetch.timeout.ms": "500",
@@ -46,11 +46,11 @@ _QUICK: Final[Mapping[str, str]] = {
     "broker.session.timeout.ms": "1000",
     "replica.lag.time.max.ms": "1000",
 }
-"""Defaults for several nodes, so that a stopped node is detected quickly."""
+"""Default settings for multi-node clusters, so that a stopped node is detected quickly."""
 
 
 class NodeStatus(NamedTuple):
-    """`serving`: the report of the node's last start."""
+    """A node's plan and state. `serving` has its id, address and URLs from the latest startup."""
 
     plan: NodePlan
     serving: NodeInfo
@@ -58,7 +58,7 @@ class NodeStatus(NamedTuple):
 
 
 class ClusterThread:
-    """Runs a cluster in an event loop on a daemon thread. The methods are for the threads of the test."""
+    """Runs a cluster in an event loop on a daemon thread. Call its methods from the test's threads."""
 
     _runner: Runner
 
@@ -70,7 +70,10 @@ class ClusterThread:
         kafka: KafkaChoice | None = None,
         on_begin: Callable[[ClusterThread], None] | None = None,
     ) -> None:
-        """Return when all nodes serve. Raises ClusterError. From the call of `on_begin` on, it can be stopped."""
+        """Start the cluster, and wait until all nodes serve. Raises ClusterError.
+
+        `on_begin` gets this object before the wait, so that another thread can stop a slow startup.
+        """
         self._spec, self._as_processes, self._kafka = spec, as_processes, kafka
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stopping, self._is_stopped = asyncio.Event(), False
@@ -84,7 +87,7 @@ class ClusterThread:
             if not self._await_start():
                 raise ClusterError(f"the cluster did not start within {TIMEOUT_S:.0f} s")
         except BaseException:
-            self._end(TIMEOUT_S)  # a thread that hangs in a system call cleans up when that returns
+            self._end(TIMEOUT_S)  # a thread stuck in a system call cleans up when the call returns
             raise
         if self._error is not None:
             self._thread.join()
@@ -96,7 +99,7 @@ class ClusterThread:
         return TIMEOUT_S if self._kafka is None else _KAFKA_TIMEOUT_S
 
     def _await_start(self) -> bool:
-        return self._is_settled.wait(None if self._kafka else TIMEOUT_S)  # the download of Kafka can take long
+        return self._is_settled.wait(None if self._kafka else TIMEOUT_S)  # downloading Kafka can take long
 
     def stop(self) -> None:
         self._end(None)
@@ -107,15 +110,15 @@ class ClusterThread:
         return {node.serving.node_id: NodeStatus(node.plan, node.serving, node.is_ready) for node in self._runner.nodes}
 
     def ready(self) -> dict[str, Any]:
-        """The content of a ready file."""
+        """Return the content of a ready file."""
         return self._runner.ready()
 
     def open_private_port(self, timeout_s: float = -1) -> str:
-        """The URL of a port for the controls that needs neither TLS nor a user. Raises OSError, ValueError."""
+        """Open a control port that needs neither TLS nor a login, and return its URL. Raises OSError or ValueError."""
         return str(self._call(self._runner.open_private_port(), timeout_s=timeout_s))
 
     def start_node(self, node_id: int) -> None:
-        """Raises ClusterError."""
+        """Start a stopped node, and wait until it serves. Raises ClusterError."""
         try:
             self._call(asyncio.wait_for(self._runner.start_node(self._node(node_id)), self._timeout_s))
         except Exception as error:
@@ -135,7 +138,7 @@ class ClusterThread:
         self._call(self._node(node_id).kill())
 
     def control(self, name: str, arguments: Mapping[str, Any]) -> Any:
-        """Raises ControlError."""
+        """Run a control, and return its result. Raises ControlError."""
         from klamm.control.table import call
 
         return self._call(call(self._controlled, name, arguments), is_cancellable=name not in _RUN_TO_THE_END)
@@ -161,7 +164,7 @@ class ClusterThread:
         done.add_done_callback(lambda _: running.release())
         if is_cancellable:
             on_cancel(done.cancel)
-        # If gevent has patched the process since the start, `result` would wait for a greenlet.
+        # Wait on a real lock: if gevent has patched the process since startup, `result` would wait for a greenlet.
         if not running.acquire(timeout=timeout_s):
             raise ClusterError(f"the cluster did not respond within {timeout_s:g} s")
         if done.cancelled():
@@ -171,7 +174,7 @@ class ClusterThread:
     def _end(self, timeout_s: float | None) -> None:
         self._is_stopped = True
         if self._loop is not None:
-            with contextlib.suppress(RuntimeError):  # the loop has ended with an error
+            with contextlib.suppress(RuntimeError):  # the loop has already failed
                 self._loop.call_soon_threadsafe(self._stopping.set)
         self._thread.join(timeout_s)
 
@@ -206,7 +209,8 @@ class ClusterThread:
                 ports.nodes_listen()
                 self._is_settled.set()
                 await self._stopping.wait()
-                # Data that is lost anyway needs no new leaders.
+                # An in-memory cluster with several nodes is simply killed: its data is lost anyway, so it needs no new
+                # leaders.
                 if not self._spec.memory or (len(runner.nodes) == 1 and self._kafka is None):
                     with contextlib.suppress(TimeoutError):
                         await asyncio.wait_for(runner.stop(), TIMEOUT_S)
@@ -224,10 +228,10 @@ class ClusterThread:
             new_node = NodeProcess
             if spec.memory:  # a restarted process must find its data
                 spec = spec._replace(memory=False, data_dir=self._temporary_directory(resources))
-        # The variables that `klamm start` reads are meant for other brokers.
+        # These variables are meant for the user's other brokers, not for a test cluster.
         environ = {name: value for name, value in os.environ.items() if not re.match("KAFKA_|CLUSTER_ID$", name)}
         plan = plan_cluster(spec, environ, ports)
-        if not self._as_processes and len(plan.nodes) > 1:  # a test that holds the GIL stops all nodes at once
+        if not self._as_processes and len(plan.nodes) > 1:  # a test that holds the GIL stalls all nodes at once
             new_node = partial(NodeInProcess, clock=RunningClock(SystemClock(asyncio.get_running_loop())))
         return Runner(plan, map(new_node, plan.nodes), has_controls=True)
 
@@ -238,21 +242,21 @@ class ClusterThread:
         path, owner = tempfile.mkdtemp(prefix="klamm-"), os.getpid()
 
         def remove() -> None:
-            if os.getpid() == owner:  # a forked child exits, too
+            if os.getpid() == owner:  # the finalizer also runs when a forked child exits
                 shutil.rmtree(path, ignore_errors=True)
 
-        resources.callback(weakref.finalize(self, remove))  # or when Python exits
+        resources.callback(weakref.finalize(self, remove))  # also runs when Python exits
         return path
 
 
 def _completed(spec: ClusterSpec, *, as_processes: bool) -> ClusterSpec:
-    if spec.brokers is None and spec.data_dir and nodes_in(spec.data_dir):  # as of `klamm start --brokers 1`
+    if spec.brokers is None and spec.data_dir and nodes_in(spec.data_dir):  # written by `klamm start --brokers 1`
         spec = spec._replace(brokers=1)
     if spec.brokers is not None:
-        # Static voters can have other ports at each start, so copies of a directory can run side by side.
+        # Static voters can get other ports at each startup, so copies of a directory can run side by side.
         return spec._replace(settings={**_QUICK, **spec.settings}, features={KRAFT_VERSION: 0, **spec.features})
     if as_processes and spec.data_dir and not spec.port and spec.secure is None:
-        # Port 0 of the listener, as with `klamm start --port 0`, is the port of the last start if that is free.
+        # As with `klamm start --port 0`, a listener on port 0 reuses the last run's port if that is free.
         spec = spec._replace(settings={"listeners": f"PLAINTEXT://{DEFAULT_HOST}:0", **spec.settings})
     return spec
 

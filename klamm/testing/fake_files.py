@@ -1,8 +1,8 @@
-"""Keeps klamm out of the file system of pyfakefs, which replaces that of the whole process for a test.
+"""Keeps klamm on the real file system while pyfakefs replaces it for a test.
 
-A module that is imported meanwhile keeps the fake `os`, and pyfakefs unloads it afterwards, so that its classes would
-exist twice. A running broker imports much on first use. So all of klamm is loaded before, once, and only if pyfakefs is
-really used: being installed, it is imported by every run of pytest.
+A module that is first imported during such a test keeps the fake `os`, and pyfakefs unloads it afterwards, so its
+classes would exist twice. A running broker imports many modules lazily. Therefore all of klamm is imported beforehand,
+once. This happens only if a test really uses pyfakefs, because every pytest run imports it if it is installed.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _NOT_FOR_CLUSTERS: Final = (
     "klamm.cli", "klamm.engine", "klamm.handover", "klamm.kit", "klamm.proxy", "klamm.testing.plugin", "klamm.__main__",
 )  # fmt: skip
 _LIBRARIES: Final = ("crc32c", "cramjam", "lz4.frame", "zstandard", "zlib", "regex", "jwt", "ctypes", "encodings.idna")
-"""Those that a running broker imports."""
+"""The libraries that a running broker imports lazily."""
 _REPLACED_NAMES: Final = frozenset({"os", "shutil", "fcntl", "Path"})
 
 
@@ -28,13 +28,13 @@ def _patcher_class() -> Any:
 
 
 def is_in_use() -> bool:
-    """Whether a test has a fake file system now."""
+    """Return whether a fake file system is active."""
     return bool(getattr(_patcher_class(), "REF_COUNT", 0))
 
 
 @contextmanager
 def paused() -> Iterator[None]:
-    """The real file system, for all threads."""
+    """Switch back to the real file system inside the block. This affects all threads."""
     patcher = _patcher_class().PATCHER if is_in_use() else None
     if patcher is None or not getattr(patcher, "is_patching", True):
         yield
@@ -47,7 +47,7 @@ def paused() -> Iterator[None]:
 
 
 def prepare() -> None:
-    """Call it before klamm imports anything for a cluster."""
+    """Protect klamm from pyfakefs if that has been imported. Call it before importing anything for a cluster."""
     if (patcher_class := _patcher_class()) is not None:
         _exempt_before_use(patcher_class)
         if is_in_use():
@@ -69,7 +69,7 @@ def _exempt_before_use(patcher_class: Any) -> None:
 
 @cache
 def _exempt(patcher_class: Any) -> None:
-    """A broker that runs in this process keeps its real files."""
+    """Make pyfakefs skip klamm's modules, so that a broker in this process keeps using real files."""
     _load_all()
     own = [module for name, module in list(sys.modules.items()) if name.startswith("klamm.")]
     patcher_class.SKIPMODULES.update(module for module in own if not _REPLACED_NAMES.isdisjoint(vars(module)))
@@ -90,5 +90,5 @@ def _load(package: str) -> None:
 
     for module in iter_modules(import_module(package).__path__, f"{package}."):
         if module.name not in _NOT_FOR_CLUSTERS:
-            with suppress(ImportError, AssertionError):  # for another system, or for a library that is not installed
+            with suppress(ImportError, AssertionError):  # a module for another OS, or a library that is not installed
                 _load(module.name) if module.ispkg else import_module(module.name)

@@ -1,4 +1,4 @@
-"""The handle of a fault rule in a test."""
+"""`Fault`: a test's handle for a fault rule."""
 
 from __future__ import annotations
 
@@ -15,11 +15,18 @@ if TYPE_CHECKING:
 
 
 class Fault:
-    """A rule that `Cluster.fault` has added.
+    """A fault rule that `Cluster.fault` has added.
 
-    As a context manager, also with `async with`, it is removed at the end of the block. If it has never applied, that
-    raises AssertionError, unless the rule is `optional` or the block has raised an exception. The pytest plugin checks
-    the rules without a block.
+    Used with `with` or `async with`, the rule is removed at the end of the block. If it was never applied, that raises
+    AssertionError, unless the rule is `optional` or the block itself has raised. The pytest plugin makes the same check
+    for rules that are used without a block.
+
+    Example:
+        ```python
+        with cluster.fault("lose_response", api="Produce") as fault:
+            run_my_producer()
+        assert fault.hits == 1
+        ```
     """
 
     def __init__(self, cluster: Controls, rule_id: int) -> None:
@@ -37,17 +44,17 @@ class Fault:
 
     @property
     def hits(self) -> int:
-        """The number of requests to which the rule has applied, in the whole cluster."""
+        """The number of requests to which the rule was applied, in the whole cluster."""
         return int(self._state()["hits"])
 
     def clear(self) -> int:
-        """Remove the rule, and release what it holds or delays. Returns its hits. Can be called again."""
+        """Remove the rule, release the requests that it holds or delays, and return its hits. Can be called again."""
         if self._removed is None:
             (self._removed,) = self.cluster.clear(self.id)["rules"]
         return self.hits
 
     def failure(self) -> str:
-        """What the brokers saw instead, if the rule should have applied and never has; else an empty string."""
+        """Return an explanation if a required rule was never applied, and otherwise an empty string."""
         state = self._state()
         return "" if state["hits"] or state["hits_before_reset"] or state["is_optional"] else str(state["text"])
 

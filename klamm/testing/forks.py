@@ -21,12 +21,12 @@ if TYPE_CHECKING:
 
 _OPEN_S: Final = 5.0
 _RESPONSE_S: Final = 30.0
-"""A control responds this long after its own timeout at the latest."""
+"""The time beyond a control's own timeout for which the child waits for the response."""
 _urls: Final = WeakKeyDictionary["ClusterThread | ClusterProcess", str]()
 
 
 def open_port(background: ClusterThread | ClusterProcess) -> None:
-    """Open the port of a cluster before a fork, unless that has been tried before. `call` reports a failure."""
+    """Open a cluster's private control port before the first fork. If that fails, `call` reports it later."""
     if background not in _urls:
         _urls[background] = ""
         with contextlib.suppress(OSError, RuntimeError, ValueError):
@@ -34,7 +34,7 @@ def open_port(background: ClusterThread | ClusterProcess) -> None:
 
 
 def call(background: ClusterThread | ClusterProcess, name: str, arguments: Mapping[str, Any]) -> Any:
-    """Run a control from a forked child. Raises ClusterError, and ControlError as the control does."""
+    """Run a control from a forked child. Raises ControlError if it fails, and ClusterError if it cannot be sent."""
     from http.client import HTTPConnection, HTTPException
     from urllib.parse import urlsplit
 

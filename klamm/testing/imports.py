@@ -1,4 +1,4 @@
-"""Notices a library that a test imports, also while its cluster is running."""
+"""Calls back when a library is imported, even if the test imports it while the cluster is running."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def when_imported(name: str, callback: Callable[[], None]) -> None:
     if name in sys.modules:
         callback()
     else:
-        # Not the first place: pyfakefs takes that for its own finder, and removes whatever is there.
+        # Do not insert at index 0: pyfakefs puts its own finder there, and later removes whatever is first.
         place = next((index for index, finder in enumerate(sys.meta_path) if finder is PathFinder), 0)
         sys.meta_path.insert(place, _Watch(name, callback))
 

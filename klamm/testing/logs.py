@@ -1,8 +1,7 @@
-"""Keeps the log of a cluster in the test's process away from the root logger, as if it ran in another process.
+"""Keeps the log records of an in-process cluster away from the root logger, as if it ran in another process.
 
-A test's `caplog` or `assertNoLogs` then sees only its application. Setting a level on the logger `klamm`, or on one
-below it, asks for the records again. The warnings of a cluster's startup always pass: they are about the
-test's own arguments.
+A test's `caplog` or `assertNoLogs` then sees only its application. To get the records anyway, set a level on the logger
+`klamm` or on one below it. Startup warnings always get through, because they are about the test's own arguments.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ _KLAMM: Final = logging.getLogger("klamm")
 
 
 class _Gate(logging.Handler):
-    """Passes a record on to the root logger if someone has asked for it."""
+    """Forwards a record to the root logger only if the user has set a level for it, or if it is a startup warning."""
 
     def emit(self, record: logging.LogRecord) -> None:
         logger: logging.Logger | None = logging.getLogger(record.name)
@@ -29,21 +28,21 @@ class _Gate(logging.Handler):
         has_level = logger is not _PARENT and logger is not logging.root
         thread = threading.current_thread()
         is_startup_warning = record.levelno >= logging.WARNING and thread in _started and not _started[thread].is_set()
-        # No cluster runs on the main thread. Without any handler, Python prints warnings to the standard error.
+        # Records from the main thread are never a cluster's. Without any handler, Python prints warnings to stderr.
         if has_level or is_startup_warning or thread is threading.main_thread() or not logging.root.handlers:
             logging.root.callHandlers(record)
         elif not testing.watchers and logging.lastResort and record.levelno >= logging.lastResort.level:
-            logging.lastResort.handle(record)  # as another process would; pytest's report has the warnings
+            logging.lastResort.handle(record)  # print it as a child process would; under pytest the report has it
 
 
-# A parent that the logging module does not list, rather than `propagate = False`: pytest may add the handler of
-# `caplog` to each listed logger that does not propagate.
+# Use an unregistered parent logger instead of `propagate = False`, because pytest may add `caplog`'s handler to every
+# registered logger that does not propagate.
 _PARENT: Final = logging.Logger("klamm-gate")
 _PARENT.parent, _PARENT.propagate = logging.root, False
 _PARENT.addHandler(_Gate())
 _lock: Final = threading.Lock()
 _started: Final[dict[threading.Thread, threading.Event]] = {}
-"""The thread of each running cluster, with an event that is set when its startup is over."""
+"""The thread of each running cluster, with an event that is set when its startup has finished."""
 
 
 def _divert_asyncio(record: logging.LogRecord) -> bool:
@@ -57,7 +56,7 @@ def _divert_asyncio(record: logging.LogRecord) -> bool:
 
 @contextmanager
 def separate_log(started: threading.Event) -> Iterator[None]:
-    """Separate klamm's log until the last cluster of this process has stopped. Call it on the cluster's thread."""
+    """Detach klamm's loggers from the root logger until the last cluster stops. Call it on the cluster's thread."""
     with _lock:
         _started[threading.current_thread()] = started
         _KLAMM.parent = _PARENT

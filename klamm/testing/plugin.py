@@ -1,7 +1,8 @@
-"""The pytest plugin: a cluster as a fixture with function, module or session scope, and the marker `klamm` for its
-arguments. A fault rule that never applied fails its test, and the report of a failed test shows what the brokers saw.
+"""The pytest plugin: cluster fixtures with function, module and session scope, and the `klamm` marker for their
+arguments.
 
-Each pytest-xdist worker has its own clusters, on free ports. klamm is only imported when a test uses a fixture.
+A fault rule that was never applied fails its test, and the report of a failed test shows what the brokers saw. Each
+pytest-xdist worker has its own clusters, on free ports. The server is imported only when a test uses a fixture.
 """
 
 from __future__ import annotations
@@ -32,21 +33,20 @@ _USE_OWN: Final = "use the fixture klamm_cluster"
 
 
 class _InstalledModules:
-    """Finds the modules of klamm before pytest does.
+    """An import finder that takes klamm's modules before pytest's assertion rewriting does.
 
-    pytest rewrites the assertions of the whole package of a plugin, and so compiles the server again in place of
-    loading its installed bytecode.
+    pytest rewrites the whole package of a plugin, so it would recompile the server instead of loading its bytecode.
     """
 
     @staticmethod
     def find_spec(name: str, path: Sequence[str] | None, target: object = None) -> ModuleSpec | None:
-        is_server = name.startswith("klamm.") and not name.startswith("klamm.kit.")  # the kit has tests
+        is_server = name.startswith("klamm.") and not name.startswith("klamm.kit.")  # the kit's tests do need rewriting
         return PathFinder.find_spec(name, path) if is_server else None
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
-    """The first hook that a plugin gets: a conftest.py may import klamm."""
+    """Install the finder in the earliest hook, because a conftest.py may import klamm."""
     finder = _InstalledModules()
     sys.meta_path.insert(0, finder)
 
@@ -69,7 +69,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def _engine_choice(config: pytest.Config) -> dict[str, str]:
-    """Empty for klamm. Raises UsageError."""
+    """Return the engine arguments from the command line and the ini file; empty for klamm. Raises UsageError."""
     of_file = {name: value for name in _ENGINE_OPTIONS if (value := config.getini(f"klamm_{name}"))}
     given = {name: value for name in _ENGINE_OPTIONS if (value := config.getoption(f"klamm_{name}")) is not None}
     if not of_file and given in ({}, {"engine": "klamm"}):
@@ -101,7 +101,7 @@ def _reset_keeps(config: pytest.Config) -> list[str]:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    former = testing.prefers_child  # a run can be inside another one
+    former = testing.prefers_child  # pytest runs can be nested
     testing.prefers_child = config.getoption("--klamm-process") or config.getini("klamm_process")
     config.add_cleanup(lambda: setattr(testing, "prefers_child", former))
     outer_choice, testing.engine_choice = testing.engine_choice, _engine_choice(config)
@@ -119,7 +119,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def _marks(node: pytest.Item | pytest.Collector) -> list[tuple[Any, pytest.Mark]]:
-    """Those with arguments, each with its node; the closest is the last."""
+    """Return the `klamm` markers that have arguments, each with its node, from the outermost to the closest."""
     marks = [(each, mark) for each in node.listchain() for mark in each.own_markers if mark.name == _MARKER]
     return [(each, mark) for each, mark in marks if mark.args or mark.kwargs]
 
@@ -139,7 +139,7 @@ def _arguments(node: pytest.Item | pytest.Collector) -> dict[str, Any]:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Refuse a marker that cannot apply to the cluster of a test."""
+    """Fail the test if its `klamm` marker cannot apply to the cluster fixture that it uses."""
     fixtures, marks = getattr(item, "fixturenames", ()), _marks(item)
     if not marks or "klamm_cluster" in fixtures:
         return
@@ -172,20 +172,23 @@ def _cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 
 @pytest.fixture
 def klamm_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    """A new cluster for each test, with the arguments of the markers `klamm`."""
+    """A new cluster for each test, configured by the test's `klamm` markers."""
     request.node.has_klamm_cluster = True
     yield from _cluster(request)
 
 
 @pytest.fixture(scope="module")
 def klamm_module_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    """One cluster for all tests of a module, with the arguments of its marker `klamm`. See `reset()`."""
+    """One cluster for all tests of a module, configured by the module's `klamm` marker.
+
+    Call `reset()` between tests.
+    """
     yield from _cluster(request)
 
 
 @pytest.fixture(scope="session")
 def klamm_session_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    """One cluster for the whole run, or for each xdist worker. `reset()` returns it to its first state."""
+    """One cluster for the whole run, or one per xdist worker. Call `reset()` between tests."""
     yield from _cluster(request)
 
 
@@ -193,38 +196,38 @@ def klamm_session_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 
 
 def _failure(fault: Fault) -> str:
-    with contextlib.suppress(testing.ClusterError):  # the cluster is gone, or hangs
+    with contextlib.suppress(testing.ClusterError):  # the cluster has stopped or hangs
         return fault.failure()
     return ""
 
 
 def _clear(fault: Fault) -> None:
-    with contextlib.suppress(testing.ClusterError):  # the cluster is gone, or hangs
+    with contextlib.suppress(testing.ClusterError):  # the cluster has stopped or hangs
         fault.clear()
 
 
 class _Watcher:
-    """Knows all clusters of the run, also those that no fixture of klamm has started."""
+    """Tracks all clusters and fault rules of the run, including clusters that klamm's fixtures did not start."""
 
     def __init__(self, plugins: pytest.PytestPluginManager) -> None:
         self._plugins, self._sections = plugins, _Sections(self)
         self._running: dict[Cluster, int] = {}
-        """With the time at which the current test began, in ms, or 0 if they have started since."""
+        """The running clusters, each with the start of the current test in ms, or 0 if the cluster started later."""
         self._reports: list[str] = []
-        """Of the clusters that the current test has stopped."""
+        """The reports of the clusters that the current test has stopped."""
         self._faults: list[Fault] = []
         """The rules of the current test that have not been checked yet."""
         self._added: list[Fault] = []
         """The rules to remove after the current test."""
         self._failures: list[str] = []
         self._wider_fixtures = 0
-        """How many are being set up. Their rules are for several tests."""
+        """The number of fixtures with a wider scope that are being set up. Their rules belong to no single test."""
         self._has_tests = False
         self.skip_reason = ""
-        """What the current test needed and Kafka does not offer."""
+        """The reason why the current test was skipped: something it needs that Kafka does not support."""
 
     def lacks(self, reason: str) -> None:
-        """Before the collection there is nothing to skip."""
+        """Skip the current test because Kafka lacks a feature. Before collection there is nothing to skip."""
         __tracebackhide__ = True
         if self._has_tests:
             self.skip_reason = reason
@@ -244,7 +247,7 @@ class _Watcher:
             self._added.append(fault)
 
     def stopping(self, cluster: Cluster) -> None:
-        """The test can still fail."""
+        """Save the report and check the rules of a cluster that is stopping, because the test can still fail."""
         if cluster in self._running:
             self._reports.append(self._report(cluster))
             del self._running[cluster]
@@ -261,11 +264,11 @@ class _Watcher:
             self._faults.remove(fault)
             if not fault.has_block and (failure := _failure(fault)):
                 self._failures.append(failure)
-                _clear(fault)  # or it would strike the teardown
+                _clear(fault)  # or it would affect the teardown
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
-        """Remove the rules of a test that has failed or was skipped, so that they cannot strike the next one."""
+        """Remove the rules of a failed or skipped test, so that they cannot affect the next one."""
         yield
         while self._added:
             _clear(self._added.pop())
@@ -286,7 +289,7 @@ class _Watcher:
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_call(self, item: pytest.Item) -> None:
-        """pytest gets here only if the test itself has passed."""
+        """Fail a test whose fault rules or marker had no effect. This hook runs only if the test itself has passed."""
         self._check(list(self._faults))
         if any(node is item for node, _ in _marks(item)) and not hasattr(item, "has_klamm_cluster"):
             self._failures.append(f"the marker klamm has no effect on this test: {_USE_OWN}")
@@ -295,12 +298,15 @@ class _Watcher:
         self._added = []  # a test that has passed may leave a rule for later tests
 
     def reports(self) -> str:
-        """What the clusters have seen during the current test."""
+        """Return what the clusters have seen during the current test."""
         return "\n\n".join(filter(None, [*self._reports, *map(self._report, list(self._running))]))
 
 
 class _Sections:
-    """Adds to the report of a failed test. pytest calls this three times a test, so the first cluster registers it."""
+    """Adds klamm's section to a failed test's report.
+
+    pytest calls this hook three times per test, so it is registered only when the first cluster starts.
+    """
 
     def __init__(self, watcher: _Watcher) -> None:
         self._watcher = watcher
@@ -309,7 +315,8 @@ class _Sections:
     def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, None]:
         report = (yield).get_result()
         reason = self._watcher.skip_reason
-        # The skip may have ended another thread, and the test has gone on without the control.
+        # The skip exception may have been raised on another thread, in which case the test continued without the
+        # control.
         if reason and (report.skipped or report.when == "call"):
             report.outcome, report.longrepr = "skipped", (str(item.path), (item.location[1] or 0) + 1, reason)
         if report.failed and (text := self._watcher.reports()):

@@ -13,14 +13,17 @@ R = TypeVar("R")
 
 
 class Cancellation:
-    """Lets one thread cancel the work for which another one waits. It takes no lock, as gevent may replace those."""
+    """Lets one thread cancel the work that another thread waits for.
+
+    It uses no lock, because gevent may replace locks.
+    """
 
     def __init__(self) -> None:
         self._callbacks: list[Callable[[], object]] = []
         self._is_cancelled = False
 
     def run(self, function: Callable[[], R]) -> R:
-        """Call `function`. The callbacks that it gives to `on_cancel` belong to this object."""
+        """Call `function`. The callbacks that it passes to `on_cancel` are added to this object."""
         token = _CURRENT.set(self)
         try:
             return function()
@@ -33,7 +36,7 @@ class Cancellation:
             self.cancel()
 
     def cancel(self) -> None:
-        """Call each callback once, also those that are added later."""
+        """Call each callback once, including those that are added later."""
         self._is_cancelled = True
         while True:
             try:
@@ -47,16 +50,16 @@ _CURRENT: Final = ContextVar[Cancellation | None]("klamm_cancellation", default=
 
 
 def on_cancel(callback: Callable[[], object]) -> None:
-    """Call `callback` if the task that awaits the current call is cancelled. A plain blocking call has no such task."""
+    """Call `callback` if the task that awaits the current call is cancelled. Outside `in_background`, do nothing."""
     if (cancellation := _CURRENT.get()) is not None:
         cancellation.add(callback)
 
 
 async def in_background(function: Callable[[], R], *, is_cleanup: bool = False) -> R:
-    """Call a function on a thread with asyncio and trio, and directly with any other event loop.
+    """Call a blocking function on a thread under asyncio or trio, and directly under any other event loop.
 
-    If the task is cancelled, the function's `on_cancel` callbacks run. With `is_cleanup`, the function runs to its end
-    even in a task that is being cancelled.
+    If the task is cancelled, the function's `on_cancel` callbacks run. With `is_cleanup`, the function runs to
+    completion even if the task is being cancelled.
     """
     cancellation = Cancellation()
     try:
@@ -67,7 +70,7 @@ async def in_background(function: Callable[[], R], *, is_cleanup: bool = False) 
         if (trio := _running_trio()) is None:
             return function()
         with trio.CancelScope(shield=is_cleanup):
-            # trio 0.23 has renamed the argument.
+            # trio 0.23 renamed the argument.
             name = "abandon_on_cancel" if hasattr(trio.from_thread, "check_cancelled") else "cancellable"
             result: R = await trio.to_thread.run_sync(cancellation.run, function, **{name: True})
         return result

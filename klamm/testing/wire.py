@@ -1,4 +1,4 @@
-"""The blocking client of `klamm.client.wire_client`, for tests."""
+"""`WireClient`, a blocking client with which tests send single Kafka requests."""
 
 from klamm.client.wire_client import WireClient
 
