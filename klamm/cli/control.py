@@ -117,14 +117,14 @@ def _guard_default_port(name: str, settings: Mapping[str, str]) -> dict[str, str
 def parse_arguments(name: str, words: Sequence[str]) -> dict[str, Any]:
     """Parse the words after the control's name, such as `orders partitions=3` or `--timeout 5`. Raises ValueError."""
     arguments: dict[str, Any] = {}
-    rest = list(words)
-    while rest:
-        word = rest.pop(0)
+    remaining = list(words)
+    while remaining:
+        word = remaining.pop(0)
         key, equals, value = word.removeprefix("--").partition("=")
         if word.startswith("--") and not equals:
-            if not rest:
+            if not remaining:
                 raise ValueError(f"{word} needs a value")
-            value = rest.pop(0)
+            value = remaining.pop(0)
         elif not equals:
             key, value = CONTROLS[name].first, word
             if not key or key in arguments:

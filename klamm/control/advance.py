@@ -119,8 +119,8 @@ async def _next_millisecond(order: ControlCall) -> int:
 
 
 async def _members(order: ControlCall) -> dict[MemberKey, bool]:
-    found = await order.retry(lambda: order.run_on_brokers(sessions.members))
-    return {key: is_alive for of_broker in found for key, is_alive in of_broker.items()}
+    by_broker = await order.retry(lambda: order.run_on_brokers(sessions.members))
+    return {key: is_alive for of_broker in by_broker for key, is_alive in of_broker.items()}
 
 
 async def _add(order: ControlCall, step_ms: int, aborted: set[_Transaction]) -> None:

@@ -78,8 +78,8 @@ def restore_features(inside: NodeContext, levels: Mapping[str, int]) -> Work[Non
     """Set the feature levels back to `levels`, except metadata.version and kraft.version, which cannot be lowered."""
     from klamm.metadata.features import KRAFT_VERSION, METADATA_VERSION
 
-    now = yield from _feature_levels(inside)
-    changed = {name for name in {*now, *levels} if now.get(name) != levels.get(name)} - {
+    current = yield from _feature_levels(inside)
+    changed = {name for name in {*current, *levels} if current.get(name) != levels.get(name)} - {
         METADATA_VERSION,
         KRAFT_VERSION,
     }
@@ -92,7 +92,7 @@ def restore_features(inside: NodeContext, levels: Mapping[str, int]) -> Work[Non
             UpdateFeaturesRequest.FeatureUpdateKey(
                 feature=name,
                 max_version_level=levels.get(name, 0),
-                upgrade_type=1 if levels.get(name, 0) > now.get(name, 0) else 3,
+                upgrade_type=1 if levels.get(name, 0) > current.get(name, 0) else 3,
             )
             for name in sorted(changed)
         ]
@@ -116,23 +116,23 @@ def _restore(inside: NodeContext, wanted: MetadataImage, keep: Collection[Kept])
     return True
 
 
-def _changes(now: MetadataImage, wanted: MetadataImage) -> Iterator[Message]:
-    for resource in {**now.configs, **wanted.configs}:
+def _changes(current: MetadataImage, wanted: MetadataImage) -> Iterator[Message]:
+    for resource in {**current.configs, **wanted.configs}:
         if resource[0] != TOPIC_RESOURCE:
-            for name, value in _different(now.config(*resource), wanted.config(*resource)):
+            for name, value in _different(current.config(*resource), wanted.config(*resource)):
                 yield m.ConfigRecord(resource_type=resource[0], resource_name=resource[1], name=name, value=value)
-    for entity in {**now.client_quotas, **wanted.client_quotas}:
+    for entity in {**current.client_quotas, **wanted.client_quotas}:
         rows = [m.ClientQuotaRecord.EntityData(entity_type=kind, entity_name=name) for kind, name in entity]
-        for key, rate in _different(now.client_quotas.get(entity, {}), wanted.client_quotas.get(entity, {})):
+        for key, rate in _different(current.client_quotas.get(entity, {}), wanted.client_quotas.get(entity, {})):
             yield m.ClientQuotaRecord(entity=rows, key=key, value=rate or 0.0, remove=rate is None)
-    for (mechanism, name), user in _different(now.scram_credentials, wanted.scram_credentials):
+    for (mechanism, name), user in _different(current.scram_credentials, wanted.scram_credentials):
         yield user or m.RemoveUserScramCredentialRecord(name=name, mechanism=mechanism)
-    for acl_id, acl in _different(now.acls, wanted.acls):
+    for acl_id, acl in _different(current.acls, wanted.acls):
         yield acl or m.RemoveAccessControlEntryRecord(id=acl_id)
-    for token_id, token in _different(now.delegation_tokens, wanted.delegation_tokens):
+    for token_id, token in _different(current.delegation_tokens, wanted.delegation_tokens):
         yield token or m.RemoveDelegationTokenRecord(token_id=token_id)
 
 
-def _different(now: Mapping[Any, Any], wanted: Mapping[Any, Any]) -> list[tuple[Any, Any]]:
+def _different(current: Mapping[Any, Any], wanted: Mapping[Any, Any]) -> list[tuple[Any, Any]]:
     """Return (key, wanted value) for each key whose value differs. The value is None if the key must be removed."""
-    return [(key, wanted.get(key)) for key in {**now, **wanted} if now.get(key) != wanted.get(key)]
+    return [(key, wanted.get(key)) for key in {**current, **wanted} if current.get(key) != wanted.get(key)]

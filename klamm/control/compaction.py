@@ -35,8 +35,8 @@ async def compact(order: ControlCall, *, topic: str) -> dict[str, Any]:
         return {index: leader.high_watermark for (_, index), leader in leaders.items()}
 
     async def led_counts() -> dict[int, int]:
-        found = await order.retry(lambda: order.run_on_brokers(_count, topic, ends))
-        return {index: number for of_broker in found for index, number in of_broker.items()}
+        by_broker = await order.retry(lambda: order.run_on_brokers(_count, topic, ends))
+        return {index: number for of_broker in by_broker for index, number in of_broker.items()}
 
     ends = await order.retry(committed_ends)
     before = await led_counts()

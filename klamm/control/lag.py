@@ -52,17 +52,19 @@ def lags_of(
     ranges = yield from offsets.log_ranges(partitions, is_committed=True)
     watermarks = yield from offsets.list_offsets(partitions, offsets.LATEST)
     log_ends = yield from offsets.list_offsets(partitions, offsets.LATEST, is_replicated=False)
-    has_transactions = any(watermarks[one].offset > stable_end for one, (_, stable_end) in ranges.items())
+    has_transactions = any(watermarks[partition].offset > stable_end for partition, (_, stable_end) in ranges.items())
     ongoing = (yield from _ongoing_producers()) if has_transactions else set()
     lags = {}
-    for one, (start, stable_end) in ranges.items():
-        offset = committed[one].offset if one in committed else None
-        watermark, log_end = watermarks[one].offset, log_ends[one].offset
+    for partition, (start, stable_end) in ranges.items():
+        offset = committed[partition].offset if partition in committed else None
+        watermark, log_end = watermarks[partition].offset, log_ends[partition].offset
         # A consumer without a valid offset may start from the beginning.
         position = start if offset is None or offset > log_end else max(offset, start)
-        readable = yield from count_records(Reader({one: position}, {one: stable_end}, is_committed=True), limit)
-        blocked = yield from _count_blocked(one, max(position, stable_end), watermark, ongoing)
-        lags[one] = Lag(offset, log_end, readable, blocked, max(log_end - max(position, watermark), 0))
+        readable = yield from count_records(
+            Reader({partition: position}, {partition: stable_end}, is_committed=True), limit
+        )
+        blocked = yield from _count_blocked(partition, max(position, stable_end), watermark, ongoing)
+        lags[partition] = Lag(offset, log_end, readable, blocked, max(log_end - max(position, watermark), 0))
     return lags
 
 
@@ -112,16 +114,18 @@ def partition_names(partitions: Iterable[TopicPartition]) -> str:
 
 def explanations(lags: Mapping[TopicPartition, Lag]) -> list[str]:
     """Return the reasons, other than a slow consumer, why these lags may never reach zero."""
-    behind = {one: lag for one, lag in lags.items() if lag.total}
+    behind = {partition: lag for partition, lag in lags.items() if lag.total}
     reasons = {
         "there is no committed offset in {}, so all records there count. The consumer may not commit at all; one that "
         "starts at latest commits only after it has read a record in that partition": [
-            one for one, lag in behind.items() if lag.offset is None
+            partition for partition, lag in behind.items() if lag.offset is None
         ],
         "the committed offset is beyond the end of {}, so all records there count": [
-            one for one, lag in behind.items() if lag.offset is not None and lag.offset > lag.log_end
+            partition for partition, lag in behind.items() if lag.offset is not None and lag.offset > lag.log_end
         ],
-        "an open transaction holds back records in {}": [one for one, lag in behind.items() if lag.blocked],
-        "the followers of {} have not replicated all records": [one for one, lag in behind.items() if lag.unreplicated],
+        "an open transaction holds back records in {}": [partition for partition, lag in behind.items() if lag.blocked],
+        "the followers of {} have not replicated all records": [
+            partition for partition, lag in behind.items() if lag.unreplicated
+        ],
     }
     return [text.format(partition_names(partitions)) for text, partitions in reasons.items() if partitions]

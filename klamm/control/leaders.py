@@ -104,11 +104,13 @@ def _new_replicas(inside: NodeContext, partition: TopicPartition, to: int | None
     not a replica yet, it replaces the current leader.
     """
     live, _ = yield from _broker_ids(inside)
-    now = yield from _placement(inside, partition)
+    placement = yield from _placement(inside, partition)
     if to is None:
-        to = next(each for each in (*now.isr, *now.replicas, *live) if each != now.leader and each in live)
-    given_up = to if to in now.replicas else now.leader if now.leader >= 0 else now.replicas[0]
-    return [to, *(each for each in now.replicas if each != given_up)]
+        to = next(
+            each for each in (*placement.isr, *placement.replicas, *live) if each != placement.leader and each in live
+        )
+    replaced = to if to in placement.replicas else placement.leader if placement.leader >= 0 else placement.replicas[0]
+    return [to, *(each for each in placement.replicas if each != replaced)]
 
 
 def _lead(inside: NodeContext, partition: TopicPartition, replicas: list[int]) -> Work[None]:
@@ -116,17 +118,17 @@ def _lead(inside: NodeContext, partition: TopicPartition, replicas: list[int]) -
 
     Raise NotYet until the first leads.
     """
-    now, (name, index) = (yield from _placement(inside, partition)), partition
+    placement, (name, index) = (yield from _placement(inside, partition)), partition
     request: Any
-    if [each for each in now.replicas if each not in now.removing_replicas] != replicas:
+    if [each for each in placement.replicas if each not in placement.removing_replicas] != replicas:
         topic = AlterPartitionReassignmentsRequest.ReassignableTopic
         rows = [topic.ReassignablePartition(partition_index=index, replicas=replicas)]
         request = AlterPartitionReassignmentsRequest(timeout_ms=TIMEOUT_MS, topics=[topic(name=name, partitions=rows)])
         results = yield from inside.run(send_to_controller(request, lambda response: [response]))
         check(*results, *results[0].responses[0].partitions)
-    elif now.adding_replicas or now.removing_replicas or replicas[0] not in now.isr:
+    elif placement.adding_replicas or placement.removing_replicas or replicas[0] not in placement.isr:
         raise NotYet(f"broker {replicas[0]} is not an in-sync replica of {name}-{index}")
-    elif now.leader != replicas[0]:
+    elif placement.leader != replicas[0]:
         chosen = [ElectLeadersRequest.TopicPartitions(topic=name, partitions=[index])]
         request = ElectLeadersRequest(election_type=0, topic_partitions=chosen, timeout_ms=TIMEOUT_MS)
         results = yield from inside.run(send_to_controller(request, lambda response: [response]))

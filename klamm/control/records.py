@@ -73,7 +73,9 @@ def _records(inside: NodeContext, topic: str, index: int | None) -> Work[list[Re
             raise NoSuchPartition(topic, index)
     except NoSuchPartition as error:
         raise ControlError(NOT_FOUND, error.message) from None
-    reader = yield from inside.run(committed_reader({one: 0 for one in partitions if index in (None, one[1])}))
+    reader = yield from inside.run(
+        committed_reader({partition: 0 for partition in partitions if index in (None, partition[1])})
+    )
     rows: dict[int, list[Record]] = {}
     while not reader.is_done:
         for consumed in (yield from inside.run(reader.read(1))):
@@ -95,8 +97,8 @@ def _copy(data: bytes | None) -> bytes | None:
 def committed_reader(positions: Mapping[TopicPartition, int]) -> Operation[Reader]:
     """Return a reader of the committed records from `positions` to the partitions' current last stable offsets."""
     ranges = yield from log_ranges(positions, is_committed=True)
-    starts = {one: max(positions[one], start) for one, (start, _) in ranges.items()}
-    return Reader(starts, {one: end for one, (_, end) in ranges.items()}, is_committed=True)
+    starts = {partition: max(positions[partition], start) for partition, (start, _) in ranges.items()}
+    return Reader(starts, {partition: end for partition, (_, end) in ranges.items()}, is_committed=True)
 
 
 def count_records(reader: Reader, limit: int | None = None) -> Operation[int]:

@@ -92,9 +92,9 @@ def failure_row(
 ) -> Row:  # fmt: skip
     """Return the report row for a request that failed, or whose response has error codes."""
     if isinstance(result, Message):
-        found = errors_in(result, names, _ERRORS_MAX + 1)
-        words = [f"{each.name}{each.where and ' for '}{each.where[:100]}" for each in found[:_ERRORS_MAX]]
-        outcome = ", ".join(words + ["and more"] * (len(found) > _ERRORS_MAX))
+        reported = errors_in(result, names, _ERRORS_MAX + 1)
+        words = [f"{each.name}{each.where and ' for '}{each.where[:100]}" for each in reported[:_ERRORS_MAX]]
+        outcome = ", ".join(words + ["and more"] * (len(reported) > _ERRORS_MAX))
     else:
         outcome = str(result) if isinstance(result, KafkaError) else f"connection closed: {result}"
     api = APIS[api_key].name

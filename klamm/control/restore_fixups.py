@@ -236,8 +236,10 @@ class FormerMembers:
 
         async def check() -> int:
             # Members rejoin with new member ids, so count them by group.
-            back = Counter(group_id for found in await order.run_on_brokers(sessions.members) for group_id, _ in found)
-            missing = [member for member in deadlines_ms if back[member[0]] < sizes[member[0]]]
+            rejoined = Counter(
+                group_id for members in await order.run_on_brokers(sessions.members) for group_id, _ in members
+            )
+            missing = [member for member in deadlines_ms if rejoined[member[0]] < sizes[member[0]]]
             now_ms = clock.monotonic_ms()
             for member in set(missing) - self._unaware:
                 deadlines_ms[member] = min(deadlines_ms[member], now_ms + _JOIN_MS)
@@ -272,8 +274,8 @@ def _groups(inside: NodeContext) -> Work[set[str]]:
 
 def _intervals_ms(inside: NodeContext) -> Work[dict[MemberKey, float]]:
     yield
-    presence = inside.singleton(MemberTracker)
-    return {member: presence.interval_ms(member) for member in sorted(presence.expected())}
+    tracker = inside.singleton(MemberTracker)
+    return {member: tracker.interval_ms(member) for member in sorted(tracker.expected())}
 
 
 def _observe(inside: NodeContext, observer: FormerMembers, is_on: bool) -> Work[None]:

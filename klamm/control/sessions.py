@@ -64,11 +64,11 @@ def _shards(inside: NodeContext) -> list[_Shard]:
 
 def members(inside: NodeContext) -> Work[dict[MemberKey, bool]]:
     """Return, for each member of this broker's groups, whether it is alive."""
-    found: dict[MemberKey, bool] = {}
+    is_alive: dict[MemberKey, bool] = {}
     for shard in _shards(inside):
-        found |= {member: bool(shard.is_alive(member)) for member in shard.members}
+        is_alive |= {member: bool(shard.is_alive(member)) for member in shard.members}
         yield
-    return found
+    return is_alive
 
 
 def check_known(inside: NodeContext, by_ms: int) -> Work[None]:

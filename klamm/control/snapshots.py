@@ -87,23 +87,23 @@ async def snapshot(order: ControlCall) -> dict[str, Any]:
 
 
 async def restore(order: ControlCall, *, id: int, details: bool = False) -> dict[str, Any]:
-    nodes, kept = await _nodes_in_memory(order, "restore"), order.cluster.singleton(Snapshots)
-    if not 1 <= id <= len(kept.taken):
-        ids = f"the ids are 1 to {len(kept.taken)}" if kept.taken else "none has been taken"
+    nodes, snapshots = await _nodes_in_memory(order, "restore"), order.cluster.singleton(Snapshots)
+    if not 1 <= id <= len(snapshots.taken):
+        ids = f"the ids are 1 to {len(snapshots.taken)}" if snapshots.taken else "none has been taken"
         raise ControlError(NOT_FOUND, f"there is no snapshot {id}: {ids}")
-    wanted = kept.taken[id - 1]
+    wanted = snapshots.taken[id - 1]
     stopped = [node for node in nodes if not node.is_ready]
 
     async def replace_nodes() -> restore_fixups.Known:
         known = await _end_all(order, nodes, connections)
-        restore_fixups.raise_epochs(kept.epochs, known.image, wanted.image)
+        restore_fixups.raise_epochs(snapshots.epochs, known.image, wanted.image)
         remember_ages(order, wanted.ages)
         for node in nodes:
             node.disk = wanted.disks[node.serving.node_id].copy()
         order.waits_for("the nodes are starting")
         await _start_all(order.cluster, nodes)
         connections.attach(_brokers(nodes))
-        await restore_fixups.continue_metadata(order, known, wanted.image, kept.epochs)
+        await restore_fixups.continue_metadata(order, known, wanted.image, snapshots.epochs)
         await restore_fixups.continue_producers(order, known)
         await refusing_fetches.enter_async_context(members.expelled(order))
         return known

@@ -232,7 +232,11 @@ def _stable(inside: NodeContext, group_id: str, count: int | None, topic: str | 
         raise NotYet(f"group {group_id} has not assigned {what}", shown)
     committed = yield from inside.run(groups.committed_offsets(group_id, described.type))
     ranges = yield from inside.run(offsets.log_ranges(committed.keys() & {key[1] for key in held}))
-    placed = {one for one, (start, end) in ranges.items() if start <= committed[one].offset <= end}
+    placed = {
+        partition_key
+        for partition_key, (start, end) in ranges.items()
+        if start <= committed[partition_key].offset <= end
+    }
     unplaced = {key for key in held if key[1] not in placed}
     return _Stable(shown, _changed_ms(inside, group_id), unplaced, awaited)
 
@@ -268,8 +272,8 @@ def _readers(inside: NodeContext, keys: set[tuple[str, TopicPartition]]) -> Work
         if group.type_name != groups.SHARE and any(each.client_id in clients for each in group.members.values()):
             for each in (yield from inside.run(groups.describe_group(group.group_id, [group.type_name]))).members:
                 if inside.singleton(MemberTracker).is_connected((group.group_id, each.member_id)):
-                    held = [one for one in each.partitions if (each.client_id, one) in keys]
-                    readers.update(Reading(each.client_id, one, group.group_id) for one in held)
+                    held = [partition for partition in each.partitions if (each.client_id, partition) in keys]
+                    readers.update(Reading(each.client_id, partition, group.group_id) for partition in held)
     return readers
 
 
@@ -305,16 +309,19 @@ def _lag(inside: NodeContext, group_id: str, allowed: int, partitions: set[Topic
         # Share consumers also acknowledge records beyond the start offset, so use the coordinator's own lag. That lag
         # ends at the high watermark, which may have advanced since the first read, so read it again.
         later = yield from inside.run(groups.committed_offsets(group_id, kind))
-        for one in lags.keys() & committed.keys() & later.keys():
-            if (first := committed[one].lag) is not None and (second := later[one].lag) is not None:
-                lag, left = lags[one], max(first, second)
+        for partition in lags.keys() & committed.keys() & later.keys():
+            if (first := committed[partition].lag) is not None and (second := later[partition].lag) is not None:
+                lag, left = lags[partition], max(first, second)
                 readable = min(lag.readable, left)
-                lags[one] = lag._replace(readable=readable, blocked=min(lag.blocked, left - readable))
-    rows = [{"topic": one[0], "partition": one[1], "offset": lag.offset, "lag": lag.total} for one, lag in lags.items()]
+                lags[partition] = lag._replace(readable=readable, blocked=min(lag.blocked, left - readable))
+    rows = [
+        {"topic": partition[0], "partition": partition[1], "offset": lag.offset, "lag": lag.total}
+        for partition, lag in lags.items()
+    ]
     total = sum(lag.total for lag in lags.values())
     shown = {"group": group_id, "lag": total, "partitions": rows}
     if total > allowed:
-        behind = partition_names(one for one, lag in lags.items() if lag.total)
+        behind = partition_names(partition for partition, lag in lags.items() if lag.total)
         raise NotYet("; ".join([f"group {group_id} has a lag of {total}, in {behind}", *explanations(lags)]), shown)
     return shown
 
@@ -359,7 +366,9 @@ def _count(inside: NodeContext, topic: str, before: _Counted) -> Work[_Counted]:
     topic_id = (yield from inside.run(find_topic(topic))).topic_id
     if topic_id != before.topic_id:
         before = _Counted()
-    reader = yield from inside.run(committed_reader({one: before.positions.get(one, 0) for one in partitions}))
+    reader = yield from inside.run(
+        committed_reader({partition: before.positions.get(partition, 0) for partition in partitions})
+    )
     count = yield from inside.run(count_records(reader))
     return _Counted(topic_id, reader.positions, before.records + count)
 
@@ -367,4 +376,4 @@ def _count(inside: NodeContext, topic: str, before: _Counted) -> Work[_Counted]:
 def _with_open_transactions(inside: NodeContext, partitions: list[TopicPartition]) -> Work[list[TopicPartition]]:
     watermarks = yield from inside.run(offsets.list_offsets(partitions, offsets.LATEST))
     stable = yield from inside.run(offsets.list_offsets(partitions, offsets.LATEST, is_committed=True))
-    return [one for one in partitions if stable[one].offset < watermarks[one].offset]
+    return [partition for partition in partitions if stable[partition].offset < watermarks[partition].offset]

@@ -38,8 +38,8 @@ def cache_dir() -> Path:
 
 def program(name: str) -> str:
     """Return the full path of a program. Raises MissingTool if it is not on the PATH."""
-    if found := shutil.which(name):
-        return found
+    if path := shutil.which(name):
+        return path
     raise MissingTool(f"{name} is not installed (not on the path)")
 
 
@@ -56,11 +56,11 @@ def cache_lock(name: str) -> Iterator[None]:
 
 def resolved(name: str, pom: bytes) -> list[Path]:
     """Return the jars that `pom` depends on, cached under `name`. Raises RuntimeError if Maven is needed and fails."""
-    place = cache_dir() / name
+    directory = cache_dir() / name
     with cache_lock(name):
         if not is_resolved(name, pom):
-            _resolve(pom, place)
-    return sorted(place.glob("*.jar"))
+            _resolve(pom, directory)
+    return sorted(directory.glob("*.jar"))
 
 
 def is_resolved(name: str, pom: bytes) -> bool:
@@ -70,14 +70,16 @@ def is_resolved(name: str, pom: bytes) -> bool:
         return False
 
 
-def _resolve(pom: bytes, place: Path) -> None:
-    if place.exists() and not (place / _STAMP).exists():
-        raise RuntimeError(f"{place} exists, but is not from this cache; move it, or set KLAMM_CACHE to another folder")
+def _resolve(pom: bytes, directory: Path) -> None:
+    if directory.exists() and not (directory / _STAMP).exists():
+        raise RuntimeError(
+            f"{directory} exists, but is not from this cache; move it, or set KLAMM_CACHE to another folder"
+        )
     maven = program("mvn")
     goals = ["dependency:copy-dependencies"]
     if b"<artifactItems>" in pom:
         goals.append("dependency:copy")  # jars without their dependencies
-    with tempfile.TemporaryDirectory(prefix=f"{place.name}-", dir=place.parent) as temporary:
+    with tempfile.TemporaryDirectory(prefix=f"{directory.name}-", dir=directory.parent) as temporary:
         fresh, file = Path(temporary, "jars"), Path(temporary, "pom.xml")
         file.write_bytes(pom)
         try:
@@ -89,11 +91,11 @@ def _resolve(pom: bytes, place: Path) -> None:
                 stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=_MAVEN_TIMEOUT_S, check=False,
             )  # fmt: skip
         except subprocess.TimeoutExpired:
-            raise RuntimeError(f"Maven did not resolve {place.name} within {_MAVEN_TIMEOUT_S} s") from None
+            raise RuntimeError(f"Maven did not resolve {directory.name} within {_MAVEN_TIMEOUT_S} s") from None
         if done.returncode != 0:
             cause = (done.stdout + done.stderr).partition("-> [Help 1]")[0].strip()
-            raise RuntimeError(f"Maven could not resolve {place.name}:\n{cause[-4000:]}")
+            raise RuntimeError(f"Maven could not resolve {directory.name}:\n{cause[-4000:]}")
         (fresh / _STAMP).write_text(hashlib.sha256(pom).hexdigest())
-        if place.exists():
-            shutil.rmtree(place)
-        fresh.rename(place)
+        if directory.exists():
+            shutil.rmtree(directory)
+        fresh.rename(directory)

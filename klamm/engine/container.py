@@ -192,7 +192,7 @@ class _Executed:
 
     def _signal(self, name: str) -> None:
         while self.poll() is None:
-            if self._pid_file.exists() and (found := re.fullmatch(r"([0-9]+)\n", self._pid_file.read_text())):
-                self._container.run(["sh", "-c", f"kill -{name} {found[1]}"], 0)
+            if self._pid_file.exists() and (match := re.fullmatch(r"([0-9]+)\n", self._pid_file.read_text())):
+                self._container.run(["sh", "-c", f"kill -{name} {match[1]}"], 0)
                 return
             time.sleep(_POLL_S)

@@ -95,6 +95,6 @@ def _mark(inside: NodeContext, rate: float | None) -> Work[None]:
 
 
 def _check_mark(inside: NodeContext, rate: float | None) -> Work[None]:
-    found = yield from inside.run(quotas.list_quotas(_MARK))
-    if next((values.get(_RATE) for _, values in found), None) != rate:
+    entries = yield from inside.run(quotas.list_quotas(_MARK))
+    if next((values.get(_RATE) for _, values in entries), None) != rate:
         raise NotYet("a broker lacks the latest metadata")

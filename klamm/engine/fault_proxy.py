@@ -101,10 +101,10 @@ class FaultProxy:
     def fetched_since(self, time_ms: int) -> Counter[Reading]:
         """Count the open connections that have fetched each partition."""
         return Counter(
-            Reading(client_id, one, self.consumers.groups.get(link_id))
+            Reading(client_id, partition, self.consumers.groups.get(link_id))
             for link_id, (client_id, partitions, at_ms) in self._fetches.items()
             if at_ms >= time_ms
-            for one in partitions
+            for partition in partitions
         )
 
     # -- for the proxy --

@@ -37,7 +37,7 @@ class Installation:
         if not home.is_dir():
             raise ValueError(f"{home} is not a directory: name an unpacked distribution of Kafka, or a folder of jars")
         jars = sorted(home.glob("libs/*.jar")) or sorted(home.glob("*.jar"))
-        versions = sorted({found[1] for jar in jars if (found := _SERVER_JAR.fullmatch(jar.name))})
+        versions = sorted({match[1] for jar in jars if (match := _SERVER_JAR.fullmatch(jar.name))})
         if not versions:
             raise ValueError(f"{home} is not an installation of Kafka: it has no kafka_2.13-VERSION.jar, also in libs/")
         if len(versions) > 1:
@@ -125,8 +125,10 @@ def java_for(version: str) -> str:
     if java is None:
         place = f"in JAVA_HOME ({home})" if home else "on the path"
         raise ValueError(f"Kafka {version} needs Java {needed} or later, and there is no java {place}")
-    if (found := _java_release(java)) < needed:
-        raise ValueError(f"Kafka {version} needs Java {needed} or later, but {java} is Java {found}: set JAVA_HOME")
+    if (java_version := _java_release(java)) < needed:
+        raise ValueError(
+            f"Kafka {version} needs Java {needed} or later, but {java} is Java {java_version}: set JAVA_HOME"
+        )
     return java
 
 
@@ -139,6 +141,6 @@ def _java_release(java: str) -> int:
     except (OSError, subprocess.TimeoutExpired) as error:
         raise ValueError(f"{java} does not run: {error}") from None
     output = (done.stderr + done.stdout).decode(errors="replace")
-    if (found := re.search(r'version "(?:1\.)?([0-9]+)', output)) is None:
+    if (match := re.search(r'version "(?:1\.)?([0-9]+)', output)) is None:
         raise ValueError(f"{java} does not run: {output.strip()[:300]}")
-    return int(found[1])
+    return int(match[1])

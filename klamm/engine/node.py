@@ -172,9 +172,9 @@ class KafkaNode:
         node_id, text = self.serving.node_id, self._process.log_tail(_WARNINGS_BYTES) if self._process else ""
         return [
             {
-                "id": (node_id, found.start(), found[1]),
-                "time": round(datetime.fromisoformat(found[1]).replace(tzinfo=UTC).timestamp() * 1000),
-                "text": f"Kafka node {node_id}: {' '.join((found[2] + found[3]).split())[:500]}",
+                "id": (node_id, match.start(), match[1]),
+                "time": round(datetime.fromisoformat(match[1]).replace(tzinfo=UTC).timestamp() * 1000),
+                "text": f"Kafka node {node_id}: {' '.join((match[2] + match[3]).split())[:500]}",
             }
-            for found in _WARNING.finditer(text)
+            for match in _WARNING.finditer(text)
         ]

@@ -133,9 +133,9 @@ class KafkaNodeContext:
 
     def is_automatic(self, name: str) -> Work[bool]:
         """Guess whether a client auto-created the topic. Kafka does not tell, but such a topic has no configs."""
-        found = yield from self.run(topics.list_topics([name]))
-        yield from self.run(topics.add_config(found))
-        return not found[0].config
+        listed = yield from self.run(topics.list_topics([name]))
+        yield from self.run(topics.add_config(listed))
+        return not listed[0].config
 
     def auto_created_topics(self) -> set[str]:
         """Return the topics that connected clients have requested with automatic creation allowed."""
@@ -233,14 +233,16 @@ class KafkaNodeContext:
                     group = yield from self.run(groups.describe_group(listed.group_id, [listed.type]))
                     members = [each for each in group.members if counts(group, each)]
                     held.update(
-                        Reading(each.client_id, one, group.group_id) for each in members for one in each.partitions
+                        Reading(each.client_id, partition, group.group_id)
+                        for each in members
+                        for partition in each.partitions
                     )
         return held
 
     def shared(self, group_id: str) -> Work[list[TopicPartition]]:
         if not self._cluster.is_encrypted:
             return list(self._front.shared.get(group_id, ()))
-        held = [one for member in (yield from self.group(group_id)).members for one in member.partitions]
+        held = [partition for member in (yield from self.group(group_id)).members for partition in member.partitions]
         yield lambda: real_time.sleep(_UNSEEN_FETCH_S)
         return held
 
@@ -300,8 +302,10 @@ def _partitions_read(group: groups.Group, names: set[str]) -> Operation[set[Topi
         for member in row.members if row.protocol_type == groups.CONSUMER else ():
             with contextlib.suppress(ProtocolError):  # the metadata is empty during a rebalance
                 names.update(ConsumerProtocolSubscription.decode_from(member.member_metadata, 2, 0)[0].topics)
-    found = yield FindLeaders(sorted(names))
-    return {(name, index) for name, each in found.items() if not isinstance(each, KafkaError) for index in each.leaders}
+    leaders = yield FindLeaders(sorted(names))
+    return {
+        (name, index) for name, each in leaders.items() if not isinstance(each, KafkaError) for index in each.leaders
+    }
 
 
 def remove_members(group: groups.Group, members: Sequence[groups.Member]) -> Operation[None]:

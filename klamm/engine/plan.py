@@ -102,8 +102,8 @@ def plan_kafka(spec: ClusterSpec, ports: Ports, hidden: Ports, directory: Path) 
             f"--initial-controllers={voters}" if node.controller_port else "--no-initial-controllers"
         ] * is_dynamic
         arguments = None if formatted[node.node_id] else [*quorum, *levels]
-        place = directory / f"node-{node.node_id}"
-        plans.append(KafkaPlan(plan, cluster_id, place, proxies.get(node.node_id, 0), port, node, arguments))
+        node_directory = directory / f"node-{node.node_id}"
+        plans.append(KafkaPlan(plan, cluster_id, node_directory, proxies.get(node.node_id, 0), port, node, arguments))
     # Without `control` and `faults`, `Runner.start` does not set up klamm's own controls.
     bare = spec._replace(secure_dir=str(directory / "secure"), control=False, faults=())
     return ClusterPlan(bare, [each.plan for each in plans], chosen), plans
@@ -131,8 +131,8 @@ def _log_dirs(spec: ClusterSpec, nodes: Sequence[LocalNode], directory: Path) ->
     names, present = [f"node-{node.node_id}" for node in nodes], nodes_in(str(root))
     is_single = (root / "meta.properties").exists()
     if (present and present != sorted(names)) or (is_single and spec.brokers is not None):
-        found = ", ".join(present) or "a single node"
-        raise ValueError(f"{root} contains other nodes ({found}): start it as before, or use another directory")
+        existing = ", ".join(present) or "a single node"
+        raise ValueError(f"{root} contains other nodes ({existing}): start it as before, or use another directory")
     if spec.data_dir and spec.brokers is None and not present:
         return {nodes[0].node_id: root}
     return {node.node_id: root / name / "data" for node, name in zip(nodes, names, strict=True)}

@@ -276,12 +276,12 @@ def _class_archive(installation: Installation) -> tuple[str, ...]:
         with cache_lock(name):
             if not archive.exists() and releases.numbers_of(installation.release) >= (4, 0) and os.name == "posix":
                 with tempfile.TemporaryDirectory(dir=cache_dir()) as directory:
-                    ports, made = Ports(), Path(directory) / archive.name
-                    node = _Archiving(installation, made, ports.take("127.0.0.1"), ports.take("127.0.0.1"))
+                    ports, new_archive = Ports(), Path(directory) / archive.name
+                    node = _Archiving(installation, new_archive, ports.take("127.0.0.1"), ports.take("127.0.0.1"))
                     ports.release()
                     node.start()
                     node.stop()
-                    made.rename(archive)
+                    new_archive.rename(archive)
     except (RuntimeError, OSError):
         return ()
     return (f"-XX:SharedArchiveFile={archive}",) if archive.exists() else ()

@@ -149,28 +149,31 @@ def _state() -> Operation[_State]:
 
 
 def _restore(baseline: _Baseline, keep: Collection[Kept]) -> Operation[None]:
-    now = yield from _state()
-    wanted = baseline.state._replace(**{name: getattr(now, name) for kind in keep for name in _PARTS[kind]})
-    for resource in {*now.configs, *(each for each in wanted.configs if each[0] != configs.BROKER)}:
-        if changes := _changes(now.configs.get(resource, {}), wanted.configs.get(resource, {})):
+    current = yield from _state()
+    wanted = baseline.state._replace(**{name: getattr(current, name) for kind in keep for name in _PARTS[kind]})
+    for resource in {*current.configs, *(each for each in wanted.configs if each[0] != configs.BROKER)}:
+        if changes := _changes(current.configs.get(resource, {}), wanted.configs.get(resource, {})):
             yield from configs.alter_configs(*resource, changes.items())
-    for entity in {*now.quotas, *wanted.quotas}:
-        if changes := _changes(now.quotas.get(entity, {}), wanted.quotas.get(entity, {})):
+    for entity in {*current.quotas, *wanted.quotas}:
+        if changes := _changes(current.quotas.get(entity, {}), wanted.quotas.get(entity, {})):
             yield from quotas.alter_quotas(dict(entity), changes)
-    if now.acls - wanted.acls:
-        yield from acls.delete_acls(now.acls - wanted.acls)
-    if wanted.acls - now.acls:
-        yield from acls.create_acls(wanted.acls - now.acls)
-    for name, mechanism in now.users - wanted.users:
+    if current.acls - wanted.acls:
+        yield from acls.delete_acls(current.acls - wanted.acls)
+    if wanted.acls - current.acls:
+        yield from acls.create_acls(wanted.acls - current.acls)
+    for name, mechanism in current.users - wanted.users:
         yield from users.delete_password(name, mechanism)
-    for hmac in now.tokens - wanted.tokens:
+    for hmac in current.tokens - wanted.tokens:
         yield from users.expire_token(hmac, -1)
     if baseline.has_users and "users" not in keep:
         yield from _create_users()
 
 
-def _changes(now: Mapping[str, Any], wanted: Mapping[str, Any]) -> dict[str, Any]:
-    return {**{key: None for key in now if key not in wanted}, **{k: v for k, v in wanted.items() if now.get(k) != v}}
+def _changes(current: Mapping[str, Any], wanted: Mapping[str, Any]) -> dict[str, Any]:
+    return {
+        **{key: None for key in current if key not in wanted},
+        **{k: v for k, v in wanted.items() if current.get(k) != v},
+    }
 
 
 def _create_users() -> Operation[None]:

@@ -32,10 +32,10 @@ def run_init_scripts(folder: str, data_dir: str | None) -> None:
     Raises ScriptFailed or OSError.
     """
     names = sorted(
-        os.path.relpath(os.path.join(place, name), folder)
-        for place, _, files in os.walk(folder)
+        os.path.relpath(os.path.join(directory, name), folder)
+        for directory, _, files in os.walk(folder)
         for name in files
-        if "/.." not in place  # skip Kubernetes' `..data` directories, into which a ConfigMap's files link
+        if "/.." not in directory  # skip Kubernetes' `..data` directories, into which a ConfigMap's files link
     )
     done_file = os.devnull if data_dir is None else os.path.join(data_dir, _DONE_FILE)
     done = []

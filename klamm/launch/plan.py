@@ -339,9 +339,11 @@ def _plan_member(
 ) -> NodePlan:
     from klamm.server.config.sources.local_cluster import AUTO_JOIN, settings_of
 
-    given = {entry.name: entry for entry in common.properties or ()}
+    user_entries = {entry.name: entry for entry in common.properties or ()}
     is_static = not common.initial_voters and (directory is None or not directory.voters.voters)
-    settings = settings_of(node, nodes, {name: entry.value for name, entry in given.items()}, static_voters=is_static)
+    settings = settings_of(
+        node, nodes, {name: entry.value for name, entry in user_entries.items()}, static_voters=is_static
+    )
     plan = common._replace(node_id=node.node_id, roles=node.roles, overrides={**common.overrides, **node.overrides})
     if directory is not None:
         settings["log.dirs"] = directory.log_directory(node.node_id)
@@ -349,7 +351,7 @@ def _plan_member(
         if node.controller_port and directory.replaces_voter(node.node_id):
             settings[AUTO_JOIN] = "true"
             plan = plan._replace(replaces_voter=True, overrides={**plan.overrides, AUTO_JOIN: "true"})
-    lines = {name: entry.line for name, entry in given.items()}
+    lines = {name: entry.line for name, entry in user_entries.items()}
     return plan._replace(properties=[Property(name, value, lines.get(name, 0)) for name, value in settings.items()])
 
 
@@ -365,8 +367,8 @@ def _preset(spec: ClusterSpec, node: NodePlan, host: str, port: int) -> Preset |
     from klamm.presets.preset import parse_kinds, preset
 
     chosen = preset(parse_kinds(spec.secure), Path(spec.secure_dir).absolute(), host, port)
-    given = _texts(node.properties or (), node.environ, {})
-    replaced = {name for name, text in chosen.settings.items() if given.get(name, text).strip() != text}
+    user_settings = _texts(node.properties or (), node.environ, {})
+    replaced = {name for name, text in chosen.settings.items() if user_settings.get(name, text).strip() != text}
     if names := sorted(replaced - {"listeners", *node.overrides}):
         log.warning("--secure replaces %s from the settings file or the variables; --override wins", ", ".join(names))
     return chosen
@@ -398,15 +400,15 @@ def _protected(
     """
     from klamm.server.security.node_secret import for_quorum, secret_from
 
-    secret, given = secret_from(plan.environ), _texts(plan.properties or (), plan.environ, plan.overrides)
+    secret, user_settings = secret_from(plan.environ), _texts(plan.properties or (), plan.environ, plan.overrides)
     if preset is None:
-        return plan._replace(overrides={**plan.overrides, **for_quorum(secret, given)})
+        return plan._replace(overrides={**plan.overrides, **for_quorum(secret, user_settings)})
     from klamm.presets.preset import with_node_listeners
 
     overrides = {**preset.settings, **plan.overrides}
     return plan._replace(
         overrides=overrides
-        | with_node_listeners(preset, clients, brokers, controllers, secret, {**given, **overrides}),
+        | with_node_listeners(preset, clients, brokers, controllers, secret, {**user_settings, **overrides}),
         address_for_nodes="" if brokers.endswith(":0") else brokers,
         has_scram_users=preset.has_scram_users,
     )

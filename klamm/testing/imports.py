@@ -16,8 +16,8 @@ def when_imported(name: str, callback: Callable[[], None]) -> None:
         callback()
     else:
         # Do not insert at index 0: pyfakefs puts its own finder there, and later removes whatever is first.
-        place = next((index for index, finder in enumerate(sys.meta_path) if finder is PathFinder), 0)
-        sys.meta_path.insert(place, _Watch(name, callback))
+        position = next((index for index, finder in enumerate(sys.meta_path) if finder is PathFinder), 0)
+        sys.meta_path.insert(position, _Watch(name, callback))
 
 
 class _Watch:

@@ -70,20 +70,20 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def _engine_choice(config: pytest.Config) -> dict[str, str]:
     """Return the engine arguments from the command line and the ini file; empty for klamm. Raises UsageError."""
-    of_file = {name: value for name in _ENGINE_OPTIONS if (value := config.getini(f"klamm_{name}"))}
-    given = {name: value for name in _ENGINE_OPTIONS if (value := config.getoption(f"klamm_{name}")) is not None}
-    if not of_file and given in ({}, {"engine": "klamm"}):
+    from_ini = {name: value for name in _ENGINE_OPTIONS if (value := config.getini(f"klamm_{name}"))}
+    from_options = {name: value for name in _ENGINE_OPTIONS if (value := config.getoption(f"klamm_{name}")) is not None}
+    if not from_ini and from_options in ({}, {"engine": "klamm"}):
         return {}
     from klamm.engine.choice import kafka_choice, merged
 
-    for names, directory in ((of_file, config.rootpath), (given, config.invocation_params.dir)):
+    for names, directory in ((from_ini, config.rootpath), (from_options, config.invocation_params.dir)):
         if "kafka_home" in names:
             names["kafka_home"] = str(directory / os.path.expanduser(names["kafka_home"]))
     try:
-        kafka_choice(given, of_file)
+        kafka_choice(from_options, from_ini)
     except ValueError as error:
         raise pytest.UsageError(f"klamm: {error}") from None
-    return merged(given, of_file)
+    return merged(from_options, from_ini)
 
 
 def _reset_keeps(config: pytest.Config) -> list[str]:
