@@ -1,7 +1,8 @@
-"""`NamedTuple` as in `typing`, at a tenth of the cost for each class: a broker declares more than 100 when it starts.
+"""A replacement for `typing.NamedTuple` whose classes are ten times faster to define. A broker defines over 100.
 
 `typing` compiles every annotation and the constructor of every class. Here annotations stay strings, and classes with
-the same number of fields share one compiled constructor. Instances are the same, and type checkers see `typing`'s.
+the same number of fields share one compiled constructor. Instances behave the same, and type checkers see
+`typing.NamedTuple`.
 """
 
 from __future__ import annotations

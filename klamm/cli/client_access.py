@@ -1,4 +1,4 @@
-"""How commands connect to a protected cluster: by the settings of a Kafka client (`--command-config`)."""
+"""Builds the TLS context and SASL login that commands use, from a Kafka client's properties (`--command-config`)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _MODULES: Final = {"PLAIN": "PlainLoginModule", "OAUTHBEARER": "OAuthBearerLogin
 
 
 class Access(NamedTuple):
-    """None: without TLS, without SASL."""
+    """The TLS context and SASL login for a connection. Either is None if the cluster does not use it."""
 
     tls: ssl.SSLContext | None = None
     login: Login | None = None
@@ -30,7 +30,7 @@ OPEN: Final = Access()
 
 
 def read_settings(path: str | None) -> dict[str, str]:
-    """A properties file; none without a path. Raises OSError, ConfigError."""
+    """Read a properties file, or return {} if `path` is None. Raises OSError or ConfigError."""
     if path is None:
         return {}
     from klamm.launch.settings_sources import read_properties
@@ -39,10 +39,10 @@ def read_settings(path: str | None) -> dict[str, str]:
 
 
 def access_from(settings: Mapping[str, str]) -> Access:
-    """Raises ConfigError."""
+    """Build the TLS context and SASL login from Kafka client settings. Raises ConfigError."""
     if not settings:
         return OPEN
-    from klamm.server.config.values import ConfigError  # not needed by most health checks
+    from klamm.server.config.values import ConfigError  # imported late: most health checks have no settings
 
     protocol = settings.get(_PROTOCOL, "PLAINTEXT")
     if protocol.upper() not in _PROTOCOLS:
@@ -74,7 +74,7 @@ def _login(settings: Mapping[str, str]) -> Login:
 
 
 def login_options(settings: Mapping[str, str], mechanism: str) -> Mapping[str, str]:
-    """Those of the setting, or else of the section for clients in the JAAS file that KAFKA_OPTS names."""
+    """Return the login module's options, from `sasl.jaas.config` or else from the JAAS file that KAFKA_OPTS names."""
     from klamm.server.config.sources.environment import settings_from
     from klamm.server.config.sources.system_properties import system_properties
     from klamm.server.config.values import ConfigError

@@ -1,7 +1,7 @@
 """`klamm compat`: runs the compatibility kit, which is not part of the server.
 
-The kit is the package `compat`: next to `klamm` in a checkout, below it as data in a wheel. It is added to the import
-path of this process only (docs/internals/decisions/0006).
+The kit is the package `compat`. It lies next to `klamm` in a checkout, and in `klamm/kit` in a wheel. Only this process
+adds it to the import path (docs/internals/decisions/0006).
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _PLACES: Final = (_PACKAGE.parent, _PACKAGE / "kit")
 
 
 def _command() -> ModuleType | None:
-    """The kit's command module; None if the kit is not installed."""
+    """Import the kit's command module, or return None if the kit is not installed."""
     for place in _PLACES:
         if (place / "compat" / "kit" / "command.py").is_file():
             if str(place) not in sys.path:

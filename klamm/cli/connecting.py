@@ -1,4 +1,4 @@
-"""What the commands that talk to a running cluster share: their options, the connection, and the report of errors."""
+"""Connection options, connecting and error reporting for the commands that talk to a running cluster."""
 
 from __future__ import annotations
 
@@ -40,12 +40,12 @@ def add_server_argument(parser: argparse.ArgumentParser) -> None:
 
 
 def access_of(args: argparse.Namespace) -> Access:
-    """What --command-config says. Raises ConfigError and OSError."""
+    """Load the TLS and SASL settings from --command-config. Raises ConfigError or OSError."""
     return access_from(read_settings(args.command_config))
 
 
 def seconds(text: str) -> float:
-    """A number of seconds on the command line. Raises argparse.ArgumentTypeError."""
+    """Parse a command-line duration in seconds. Raises argparse.ArgumentTypeError."""
     try:
         value = float(text)
     except ValueError:
@@ -56,7 +56,7 @@ def seconds(text: str) -> float:
 
 
 def parse_bootstrap(text: str) -> list[Address]:
-    """`host:port` entries, separated by commas. Raises ValueError."""
+    """Parse a comma-separated list of `host:port` entries. Raises ValueError."""
     addresses = []
     for entry in text.split(","):
         address = parse_address(entry.strip())
@@ -67,20 +67,20 @@ def parse_bootstrap(text: str) -> list[Address]:
 
 
 def open_client(servers: Iterable[Address], access: Access, timeout_s: float, client_id: str = "klamm") -> Client:
-    """Raises Unreachable."""
+    """Connect to the first server that responds. Raises Unreachable if none does."""
     addresses = [address_text(*server) for server in servers]
     return Client(addresses, time, timeout_s=timeout_s, client_id=client_id, tls=access.tls, login=access.login)
 
 
 def run_connected(args: argparse.Namespace, command: Callable[[Client, argparse.Namespace], int | None]) -> int:
-    """Run a command on the cluster of the options. Returns its exit status, and reports an error in one line."""
+    """Connect to the cluster, run `command` and return its exit status. Errors are printed as a single line."""
     try:
         with open_client(parse_bootstrap(args.bootstrap_server), access_of(args), args.timeout) as client:
             status = command(client, args) or 0
-        print(end="", flush=True)  # a closed pipe or a full disk may show only now
+        print(end="", flush=True)  # flush now, to notice a closed pipe or a full disk
         return status
     except BrokenPipeError:
-        raise  # the reader of the output has ended, like `| head`
+        raise  # the reader has closed the pipe, like `| head`
     except Unreachable as error:
         return report(f"no broker responds: {error}", 2)
     except ConnectionFailed as error:
@@ -94,11 +94,11 @@ def run_connected(args: argparse.Namespace, command: Callable[[Client, argparse.
 
 
 def report(error: object, status: int = 1) -> int:
-    """Print an error. Returns `status`."""
+    """Print an error to stderr and return `status`."""
     print(f"klamm: {plain(str(error))}", file=sys.stderr)
     return status
 
 
 def plain(text: str) -> str:
-    """Text from users or brokers for one line of a terminal: control characters become escapes, as in JSON."""
+    """Escape control characters as in JSON, so that untrusted text is safe to print on one terminal line."""
     return re.sub("[\0-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]", lambda match: f"\\u{ord(match[0]):04x}", text)

@@ -82,12 +82,12 @@ def _format(args: argparse.Namespace) -> int:
 
 
 def load_config(args: argparse.Namespace) -> BrokerConfig:
-    """The configuration that `klamm start` would have with these arguments. Raises one of START_ERRORS."""
+    """Return the config that `klamm start` would use with these arguments. Raises one of START_ERRORS."""
     return plan_cluster(spec_of(args, ClusterSpec()), os.environ).nodes[0].config()
 
 
 def format_node(args: argparse.Namespace) -> tuple[BrokerConfig, Formatted]:
-    """Format the log directories of a node with the arguments of the command line. Raises one of START_ERRORS."""
+    """Format a node's log directories as the command line specifies. Raises one of START_ERRORS."""
     config = load_config(args)
     voters = None
     if args.standalone and "controller" not in config.roles:

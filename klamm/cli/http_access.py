@@ -1,4 +1,4 @@
-"""Requests of commands to an HTTP service, with the TLS and the user of `--command-config`."""
+"""Blocking HTTP requests for commands, using the TLS settings and credentials from `--command-config`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class Url(NamedTuple):
-    """`path` has no slash at its end. `user`: `NAME:PASSWORD`, or empty."""
+    """A parsed HTTP URL. `path` has no trailing slash, and `user` is `NAME:PASSWORD` or empty."""
 
     is_https: bool
     host: str
@@ -26,13 +26,13 @@ class Url(NamedTuple):
     user: str
 
     def __str__(self) -> str:
-        """Without the password."""
+        """Format the URL without the user and password."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{'https' if self.is_https else 'http'}://{host}{f':{self.port}' if self.port else ''}{self.path}"
 
 
 def parse_url(text: str, *, is_https: bool) -> Url | None:
-    """None if it is invalid. `is_https`: the default."""
+    """Parse a URL, or return None if it is invalid. `is_https` chooses the scheme if the URL has none."""
     try:
         parts = urlsplit(text if "://" in text else f"{'https' if is_https else 'http'}://{text}")
         if parts.scheme not in ("http", "https") or not parts.hostname or parts.query or " " in text:
@@ -46,7 +46,7 @@ def parse_url(text: str, *, is_https: bool) -> Url | None:
 def send(
     url: Url, tls: ssl.SSLContext | None, timeout_s: float, method: str, target: str, body: bytes, authorization: str
 ) -> tuple[int, bytes]:
-    """The status and the body of the response to a request with JSON. Raises OSError."""
+    """Send a JSON request and return the response's status and body. Raises OSError."""
     headers = {"Content-Type": "application/json"} | ({"Authorization": authorization} if authorization else {})
     try:
         connection = http.client.HTTPConnection(url.host, url.port, timeout=timeout_s)
@@ -61,12 +61,15 @@ def send(
 
 
 def basic(user: str) -> str:
-    """The value of `Authorization` for `NAME:PASSWORD`."""
+    """Return the Basic `Authorization` header value for `NAME:PASSWORD`."""
     return f"Basic {b64encode(user.encode()).decode()}"
 
 
 def kafka_authorization(settings: Mapping[str, str]) -> str:
-    """The same for the SASL user of a Kafka client; empty without one. Raises ValueError, OSError."""
+    """Return the `Authorization` header value for a Kafka client's SASL credentials, or "" if it has none.
+
+    Raises ValueError or OSError.
+    """
     if not settings.get("security.protocol", "").upper().startswith("SASL_"):
         return ""
     mechanism = settings["sasl.mechanism"]

@@ -1,6 +1,7 @@
-"""`klamm kproto decode|encode|batches`: converts messages and record batches, one JSON line of output for each input.
+"""`klamm kproto decode|encode|batches`: converts messages and record batches, one JSON output line per input line.
 
-A failed line gives {"error": ...}. An `id` is copied to the output, which is flushed after all available input.
+A line that fails produces {"error": ...}. An `id` field is copied to the output. The output is flushed whenever all
+available input has been processed.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _available_lines(source: int) -> Iterator[list[bytes]]:
-    """The lines of a file descriptor: all that are available at a time."""
+    """Read a file descriptor, and yield the complete lines that each read returns as a list."""
     rest = b""
     while data := os.read(source, 1 << 20):
         *lines, rest = (rest + data).split(b"\n")

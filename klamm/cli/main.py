@@ -39,11 +39,11 @@ COMMANDS: Final = {
     "completion": ("commands.completion", "print a script that completes commands in bash, zsh or fish"),
     "version": ("version", "show the versions of klamm and of its Kafka protocol"),
 }
-"""Command -> (module of `klamm.cli`, its help text). Each module has `add_arguments(parser)` and `run(args)`."""
+"""Each command's module in `klamm.cli` and its help text. Each module has `add_arguments(parser)` and `run(args)`."""
 SINGULAR: Final = {name[:-1]: name for name in ("topics", "groups", "acls", "users", "quotas")}
-"""The names that users of rpk type."""
+"""Singular aliases as in rpk, such as `klamm topic`."""
 _SHARED_OPTIONS: Final = {"-b": 1, "--bootstrap-server": 1, "--command-config": 1, "--timeout": 1, "--json": 0}
-"""The options that can also come before a command, with the number of their values."""
+"""The options that may also come before the command, and how many values each takes."""
 _EPILOG: Final = """\
 Kafka's tools, with Kafka's options:
   {tools}
@@ -54,10 +54,10 @@ _ESCAPE: Final = "klamm-escape"
 
 
 class _Parser(argparse.ArgumentParser):
-    """Reports invalid arguments in one line."""
+    """An argument parser that reports invalid arguments in a single line."""
 
     def __init__(self, formatter_class: Any = argparse.HelpFormatter, **options: Any) -> None:
-        # argparse makes a formatter for each argument. Without a width, that imports `shutil` to ask the terminal.
+        # argparse creates a formatter per argument, which imports `shutil` for the terminal size unless given a width.
         super().__init__(formatter_class=partial(formatter_class, width=80), **options)
         self._help_formatter = formatter_class
 
@@ -70,7 +70,7 @@ class _Parser(argparse.ArgumentParser):
 
 
 def parser(only: str | None = None) -> argparse.ArgumentParser:
-    """The parser of the command line. `only`: the command whose arguments are needed; others are not imported."""
+    """Build the argument parser. Only the command `only` gets its arguments, so that no other command is imported."""
     tools = list(TOOLS)
     top = _Parser(
         prog="klamm",
@@ -89,7 +89,7 @@ def parser(only: str | None = None) -> argparse.ArgumentParser:
 
 
 def add_subcommands(of: argparse.ArgumentParser, package: str, helps: Mapping[str, str]) -> None:
-    """Add a subcommand for each named module of a package. `args.run_subcommand` is the `run` of the chosen one."""
+    """Add a subcommand for each module of `package` in `helps`. Parsing sets `args.run_subcommand` to its `run`."""
     commands = of.add_subparsers(metavar="COMMAND", required=True)
     for name, line in helps.items():
         module = importlib.import_module(f"{package}.{name.replace('-', '_')}")
@@ -108,7 +108,7 @@ def command_module(name: str) -> ModuleType:
 
 
 def _in_order(arguments: Sequence[str]) -> list[str]:
-    """The command and its subcommand first, by their usual names, and then all options."""
+    """Reorder the arguments so that the command and subcommand come before all options, and resolve aliases."""
     words: list[str] = []
     options: list[str] = []
     rest = list(arguments)
@@ -130,7 +130,7 @@ def _in_order(arguments: Sequence[str]) -> list[str]:
 
 
 def _tool_arguments(name: str, arguments: list[str]) -> list[str]:
-    """As a subcommand, a tool that connects to a cluster also takes -b and klamm's variables."""
+    """Translate -b and klamm's environment variables into the options of a Kafka tool that runs as a subcommand."""
     if not arguments or not hasattr(tool_module(name), "OPTIONS"):
         return arguments
     from klamm.cli.connecting import CONFIG_VARIABLE, SERVER_VARIABLE
@@ -146,7 +146,7 @@ def _tool_arguments(name: str, arguments: list[str]) -> list[str]:
 
 
 def _escape(error: UnicodeError) -> tuple[str, int]:
-    """Letters of records and paths that the output's encoding lacks become escapes, which are also valid in JSON."""
+    """Handle a character that stdout's encoding lacks by writing a JSON escape, so that JSON output stays valid."""
     import json
 
     assert isinstance(error, UnicodeEncodeError)
@@ -154,9 +154,9 @@ def _escape(error: UnicodeError) -> tuple[str, int]:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run a command. Returns its exit status: 0 success, 1 failure, 2 invalid arguments.
+    """Run a command and return its exit status: 0 for success, 1 for failure, 2 for invalid arguments.
 
-    A link to this command with the name of one of Kafka's tools runs that tool.
+    If invoked through a symlink named after one of Kafka's tools, this runs that tool.
     """
     if sys.platform == "win32":
         from klamm.system.windows import report_closed_output
@@ -171,7 +171,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     if (tool := tool_name(arguments[0])) is not None:
         return run_tool(tool, _tool_arguments(tool, arguments[1:]))
     if argv is None and arguments[0] == "start":
-        gc.set_threshold(50_000)  # no collections during its imports; a node then sets its own thresholds
+        gc.set_threshold(50_000)  # avoid collections during imports; the node sets its own later
     args = parser(arguments[0]).parse_args(arguments)
     try:
         return int(command_module(args.command).run(args))
@@ -180,5 +180,5 @@ def main(argv: Sequence[str] | None = None) -> int:
     except BrokenPipeError:
         sys.stderr.close()
         with contextlib.suppress(OSError):
-            sys.stdout.close()  # or the exit would try to write the rest again
+            sys.stdout.close()  # otherwise Python would flush it again at exit
         return 1

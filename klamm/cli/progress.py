@@ -20,9 +20,9 @@ _DELAY_S: Final = 0.5
 def progress_bar(
     title: str, total: int | None, is_enabled: bool = True, *, unit: str = "bytes", is_delayed: bool = False
 ) -> Iterator[Callable[[int], None] | None]:
-    """Yields a function that adds finished units to the bar; None without a terminal.
+    """Show a progress bar, and yield a function that advances it. Yields None if stderr is not a terminal.
 
-    `total` None: unknown. `is_delayed`: the bar appears only if the work takes a while.
+    `total` is None if unknown. With `is_delayed`, the bar only appears if the work takes longer than half a second.
     """
     if not (is_enabled and sys.stderr.isatty()):
         yield None
@@ -56,7 +56,7 @@ def _bar(unit: str) -> Progress:
 
 
 def file_size(stream: IO[Any]) -> int | None:
-    """The size of the file of a stream; None for a pipe or a terminal."""
+    """Return the size of the stream's file, or None for a pipe or a terminal."""
     try:
         status = os.fstat(stream.fileno())
     except OSError:

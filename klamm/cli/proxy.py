@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 _FLUSH_MS = 200.0
 
 _TLS = ("tls", "tls_ca", "tls_cert", "tls_key")
-# Action -> its options. Without an action, the proxy runs.
+# The options that each action accepts. The action None runs the proxy.
 _OPTIONS = {
     None: (
         "listen", "to", "advertise", "node_ports", *_TLS, "record", "record_secrets", "rules", "fault", "seed", "show",
@@ -36,7 +36,7 @@ _OPTIONS = {
     "replay": ("to", *_TLS, "command_config", "json", "pace", "timeout"),
     "show": ("show", "json"),
 }  # fmt: skip
-# Option -> it has no effect without one of these.
+# Options that have no effect unless one of the listed options is also given.
 _REQUIRES = {"tls_key": ("tls_cert",), "record_secrets": ("record",), "seed": ("rules", "fault")}
 
 _EPILOG = """\
@@ -125,7 +125,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _check_options(args: argparse.Namespace) -> None:
-    """Drop each option that has no effect, with a warning. Raises RuleError for an invalid or contradictory one."""
+    """Warn about and ignore options that have no effect. Raises RuleError for invalid or conflicting options."""
     from klamm.faults.rules import RuleError
 
     def option(name: str) -> str:
@@ -135,7 +135,7 @@ def _check_options(args: argparse.Namespace) -> None:
         return f"klamm proxy {action or '--listen'}"
 
     def ignore(name: str, reason: str) -> None:
-        if name == "command_config":  # without it, the connection would lack the protection that was asked for
+        if name == "command_config":  # ignoring it would silently drop the requested TLS or SASL
             raise RuleError(f"{option(name)} {reason}")
         print(f"klamm: warning: {option(name)} is ignored: it {reason}", file=sys.stderr)
         setattr(args, name, False if getattr(args, name) is True else None)
@@ -159,7 +159,7 @@ def _check_options(args: argparse.Namespace) -> None:
 
 
 def _access(args: argparse.Namespace) -> Access:
-    """How to connect to the servers. Raises ConfigError, OSError."""
+    """Build the TLS context and login for connecting to the servers. Raises ConfigError or OSError."""
     from klamm.cli.client_access import access_from, read_settings
     from klamm.server.config.sources.environment import file_content
     from klamm.server.config.values import ConfigError
@@ -184,7 +184,7 @@ def _access(args: argparse.Namespace) -> Access:
 
 
 def parse_address(text: str) -> tuple[str, int]:
-    """`host:port`, `:port` (this machine) or `[v6]:port`. Raises RuleError."""
+    """Parse `host:port`, `:port` (127.0.0.1) or `[v6]:port`. Raises RuleError."""
     from klamm.faults.rules import RuleError
 
     host, _, port = text.rpartition(":")
@@ -286,7 +286,7 @@ def _print(text: str) -> None:
 
 
 class _Output:
-    """Writes text until that fails once: a full disk or a closed pipe must not stop the traffic."""
+    """A writer that gives up after the first error, because a full disk or closed pipe must not stop the traffic."""
 
     def __init__(self, write: Callable[[str], object], on_failure: str) -> None:
         self._write: Callable[[str], object] | None = write
@@ -303,7 +303,10 @@ class _Output:
 
 
 async def _run_until_stopped(args: argparse.Namespace, proxy: Proxy, clock: Clock, record: IO[str] | None) -> None:
-    """Print the address, and wait for a signal to stop. SIGUSR1 or Ctrl-Break releases what `hold` rules hold."""
+    """Print the address and wait for a stop signal.
+
+    SIGUSR1 or Ctrl-Break releases the messages held by `hold` rules.
+    """
     stop = asyncio.Event()
     on_stop(stop.set)
     if proxy.faults is not None:
@@ -314,10 +317,10 @@ async def _run_until_stopped(args: argparse.Namespace, proxy: Proxy, clock: Cloc
         write_ready(args.ready_file, {"bootstrap_servers": proxy.address})
     listening = {"event": "listening", "address": proxy.address, "to": args.to}
     print(json.dumps(listening) if args.json else f"listening on {proxy.address}, forwarding to {args.to}", flush=True)
-    # Everything allocated so far stays: exclude it from garbage collection.
+    # Everything allocated so far is long-lived, so exclude it from garbage collection.
     gc.collect()
     gc.freeze()
-    gc.set_threshold(50_000, 4, 500)  # so that a collection of the middle generation takes a few ms
+    gc.set_threshold(50_000, 4, 500)  # keeps a generation 1 collection to a few ms
     flushing = _Flushing(clock, record, args.record) if record is not None else None
     await stop.wait()
     if flushing is not None:
@@ -325,7 +328,7 @@ async def _run_until_stopped(args: argparse.Namespace, proxy: Proxy, clock: Cloc
 
 
 class _Flushing:
-    """Flushes the trace regularly, so that little is lost if the proxy is killed."""
+    """Flushes the trace file periodically, so that little is lost if the proxy is killed."""
 
     def __init__(self, clock: Clock, record: IO[str], name: str) -> None:
         self._clock = clock

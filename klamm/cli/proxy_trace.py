@@ -18,9 +18,9 @@ if TYPE_CHECKING:
 
 
 def run_trace(args: argparse.Namespace, to: Address | None, access: Access) -> int:
-    """Returns the exit status: 0 if there are responses and all are equal, else 1.
+    """Show or replay a trace, and return the exit status. Raises RuleError, TraceError or OSError.
 
-    Raises RuleError, TraceError, OSError.
+    A replay returns 1 if any response differs from the recorded one, or if there was nothing to compare.
     """
     from klamm.proxy.trace import TraceError, read_trace
     from klamm.system.text_files import EncodingError, decode_text

@@ -12,7 +12,8 @@ from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.server.config.addresses import Address
 
 _TRY_S = 5.0
-"""A connection that gets no response for so long is given up: a proxy can accept it long before the broker starts."""
+"""The timeout for one attempt. A port proxy can accept a connection long before the broker starts, and never respond.
+"""
 _EPILOG = """\
 exit status: 0 ready, 1 not ready in time, 2 invalid arguments
 
@@ -48,9 +49,9 @@ def run(args: argparse.Namespace) -> int:
 
 
 def await_brokers(servers: list[Address], brokers: int, timeout_s: float, access: Access = OPEN) -> str:
-    """Wait until a broker responds and knows of so many brokers. Returns its address.
+    """Wait until a broker responds and lists at least `brokers` brokers, and return its address.
 
-    Raises Unreachable with the reason of the last attempt. There is at least one.
+    Makes at least one attempt. On timeout, raises Unreachable with the last attempt's error.
     """
     deadline = time.monotonic() + timeout_s
     while True:

@@ -1,7 +1,7 @@
-"""`--ready-file`: one line of JSON when the server is ready, for the program that started it.
+"""`--ready-file`: writes one line of JSON when the server is ready, for the program that started it.
 
-A regular file is replaced atomically, but only if it is empty or was written by klamm. Links are followed, devices and
-pipes are written to, and `-` is the standard output.
+A regular file is replaced atomically, but only if it is empty or was written by klamm. Symlinks are followed, devices
+and pipes are written to directly, and `-` means standard output.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ STANDARD_OUTPUT: Final = "-"
 
 
 def prepare_ready_file(path: str | None) -> None:
-    """Check that the file can be written, and remove the one of an earlier start. Raises ConfigError, OSError."""
+    """Check the ready file's path, and remove a file left by an earlier run. Raises ConfigError or OSError."""
     if path is None or path == STANDARD_OUTPUT or _output_to(path) is not None or _is_special(path):
         return
     target = os.path.realpath(path)
@@ -32,7 +32,7 @@ def prepare_ready_file(path: str | None) -> None:
         raise ConfigError("--ready-file", path, f"a file in an existing directory; {directory} does not exist")
     if os.path.isdir(target):
         raise ConfigError("--ready-file", path, "a file, not a directory")
-    if os.path.isfile(target) and os.path.getsize(target):  # an empty one stays: its creator waits until it has data
+    if os.path.isfile(target) and os.path.getsize(target):  # keep an empty file, which its creator is polling
         from klamm.launch.own_files import has_other_data, is_ready_file
 
         if has_other_data(target, is_ready_file):
@@ -49,7 +49,7 @@ def write_ready(path: str, ready: Mapping[str, Any]) -> None:
             sys.stdout.flush()
         except BrokenPipeError:
             log.warning("--ready-file - was not written: no process reads the standard output")
-            os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # or the exit status would report the error
+            os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # or the flush at exit would fail
         return
     if (output := _output_to(path)) is not None:
         os.write(output, text.encode())
@@ -74,11 +74,11 @@ def write_ready(path: str, ready: Mapping[str, Any]) -> None:
     temporary = f"{target}.{os.getpid()}.tmp"
     with open(temporary, "w", encoding="utf-8") as file:
         file.write(text)
-    RealDisk().rename(temporary, target)  # on Windows it waits for a program that is reading the last one
+    RealDisk().rename(temporary, target)  # on Windows, this waits for readers of the old file
 
 
 def _output_to(path: str) -> int | None:
-    """The descriptor of the standard output or error that writes to `path`. Replacing that file would lose the log."""
+    """Return 1 or 2 if stdout or stderr is redirected to `path`, else None. Replacing that file would lose the log."""
     for descriptor in (1, 2):
         try:
             if os.path.samestat(os.fstat(descriptor), os.stat(path)):
@@ -89,5 +89,5 @@ def _output_to(path: str) -> int | None:
 
 
 def _is_special(path: str) -> bool:
-    """Whether it is a device or a pipe. Links such as /dev/stdout can point to pipes without a path."""
+    """Return whether the path is a device or pipe, also behind a symlink such as /dev/stdout."""
     return os.path.exists(path) and not os.path.isfile(path) and not os.path.isdir(path)

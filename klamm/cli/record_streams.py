@@ -1,4 +1,4 @@
-"""Records from the standard input and to the standard output, for klamm's commands and for Kafka's console tools."""
+"""Streams records from standard input and to standard output, for klamm's commands and Kafka's console tools."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ _WAIT_MS: Final = 500
 
 
 def input_chunks() -> Iterator[bytes]:
-    """The standard input, as much at once as there is."""
+    """Iterate over standard input in chunks, each as soon as data is available."""
     stream: Any = sys.stdin.buffer
     return iter(lambda: stream.read1(_READ_BYTES), b"")
 
 
 def split_lines(chunks: Iterable[bytes], line_end: bytes = rb"\r?\n") -> Iterator[list[bytes]]:
-    """The lines that each chunk completes. The last line needs no end."""
+    """Split chunks into lines, and yield each chunk's completed lines. The last line needs no line end."""
     rest: list[bytes] = []
     for chunk in chunks:
         rest.append(chunk)
@@ -46,9 +46,10 @@ def split_lines(chunks: Iterable[bytes], line_end: bytes = rb"\r?\n") -> Iterato
 def produce_lines(
     client: Client, producer: Producer, lines: Iterable[list[bytes]], parse: Callable[[bytes, int], NewRecord | None]
 ) -> Iterator[Appended]:
-    """Produce what `parse` returns for each line and its number.
+    """Produce the record that `parse(line, number)` returns for each line, and yield the results.
 
-    Ends with the first error of `parse`, after the lines before it were produced, or with KafkaError for a record.
+    If `parse` raises ValueError, the earlier lines are produced before it is re-raised. A failed record raises
+    KafkaError.
     """
     number = 0
     for part in lines:
@@ -70,17 +71,17 @@ def produce_lines(
 
 
 class RecordPrinter:
-    """Prints the records of a consumer. Its group commits only what was written. `count`: the printed records."""
+    """Prints a consumer's records, and commits offsets only for what was written. `count` is the number printed."""
 
     def __init__(self, text: Callable[[Consumed], bytes], limit: int | None, idle_s: float | None) -> None:
-        """It ends after `limit` records, or when there was none for `idle_s`."""
+        """Create a printer that stops after `limit` records, or after `idle_s` seconds without a record."""
         self.count = 0
         self._text, self._limit, self._idle_s = text, limit, idle_s
         self._signal = 0
         self._is_writing = False
 
     def run(self, client: Client, consumer: Consumer, progress: Callable[[int], None] | None = None) -> int:
-        """Print until the consumer or a limit ends, or a signal comes. Returns the exit status."""
+        """Print records until the consumer is done, a limit is reached or a signal arrives. Returns the exit status."""
         is_main = threading.current_thread() is threading.main_thread()
         numbers = (signal.SIGINT, *SYSTEM.STOP_SIGNALS) if is_main else ()
         handlers = {number: signal.signal(number, self._interrupt) for number in numbers}
@@ -100,7 +101,7 @@ class RecordPrinter:
         return 128 + self._signal if self._signal else 0
 
     def _interrupt(self, number: int, _frame: object) -> None:
-        """The first signal lets a write finish, so that its records are committed."""
+        """Handle a stop signal. The first one lets a running write finish, so that its records are committed."""
         is_deferred, self._signal = self._is_writing and not self._signal, number
         if not is_deferred:
             raise KeyboardInterrupt
@@ -117,7 +118,7 @@ class RecordPrinter:
             self._is_writing = False
             if progress is not None:
                 progress(len(records))
-            if records or last_s is None:  # the time to join a group does not count
+            if records or last_s is None:  # joining the group does not count as idle time
                 last_s = time.monotonic()
             elif self._idle_s is not None and time.monotonic() - last_s >= self._idle_s:
                 return
@@ -128,7 +129,7 @@ class RecordPrinter:
             for consumed in records:
                 data += self._text(consumed)
                 self.count += 1
-        finally:  # also the records before one that cannot be shown
-            while data:  # without a buffer, as with PYTHONUNBUFFERED, a signal ends a write early
+        finally:  # if a record cannot be formatted, still write the earlier ones
+            while data:  # with PYTHONUNBUFFERED, a signal can cause a partial write
                 del data[: sys.stdout.buffer.write(data)]
             sys.stdout.buffer.flush()

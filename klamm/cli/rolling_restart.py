@@ -1,8 +1,8 @@
-"""A rolling restart: restarts the nodes of a supervisor one after another, each when the cluster is healthy.
+"""Rolling restart: restarts a supervisor's nodes one at a time, waiting for a healthy cluster before each.
 
-With two nodes down at a time, partitions could lose their leaders and the quorum its majority. So the restart stops if
-the cluster is unhealthy at the beginning, or does not recover after a node. The active controller is restarted last, so
-that the quorum elects a new leader only once.
+With two nodes down at once, partitions could lose their leaders and the quorum its majority. So the restart is aborted
+if the cluster is unhealthy beforehand, or does not recover after a node's restart. The active controller is restarted
+last, so that the quorum elects a new leader only once.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ if TYPE_CHECKING:
     from klamm.server.config.addresses import Address
 
 RECOVERY_TIMEOUT_S: Final = 600.0
-"""How long replicas can take to catch up after a restart."""
+"""How long to wait for replicas to catch up after a node's restart."""
 _CHECK_S: Final = 0.25
 _RESPONSE_TIMEOUT_S: Final = 10.0
 
 
 class Health(NamedTuple):
-    """The cluster as all brokers see it. `problems`: as text, empty if there are none.
+    """The cluster's health according to all brokers. `problems` is a description, empty if the cluster is healthy.
 
-    `fetched_ms_ago`: voter -> time since it last fetched, 0 for the leader.
+    `fetched_ms_ago` has the time since each voter last fetched, and 0 for the leader.
     """
 
     problems: str
@@ -42,12 +42,12 @@ HealthCheck = Callable[[], Awaitable[Health]]
 
 
 async def check_health(brokers: Sequence[Address], access: Access = OPEN) -> Health:
-    """Ask every broker: one may not know yet what another knows."""
+    """Check the cluster's health through every broker, because one broker's metadata may be stale."""
     return await asyncio.to_thread(_check_health, brokers, access)
 
 
 def _check_health(brokers: Sequence[Address], access: Access) -> Health:
-    from klamm.cli.connecting import open_client  # not needed for the start
+    from klamm.cli.connecting import open_client  # imported late to keep startup fast
     from klamm.client.cluster import describe_cluster
 
     health = Health("", -1, {})
@@ -66,13 +66,14 @@ def _check_health(brokers: Sequence[Address], access: Access) -> Health:
 
 
 class Aborted(Exception):
-    """Why not all nodes were restarted."""
+    """Raised when a rolling restart stops before all nodes were restarted."""
 
 
 class RollingRestart:
-    """Runs one restart at a time. `log` gets lines for people; `on_change` is called when `state` changes.
+    """Runs rolling restarts, one at a time.
 
-    `restart` stops a node cleanly, starts it, and returns whether it serves again.
+    `restart` stops a node cleanly, starts it, and returns whether it is serving again. `log` receives progress
+    messages, and `on_change` is called whenever `state` changes.
     """
 
     def __init__(
@@ -96,7 +97,7 @@ class RollingRestart:
 
     @property
     def state(self) -> dict[str, Any]:
-        """For programs. `number`: restarts that have ended. `node`: the one that is restarted now, or null."""
+        """The progress, for the state file. `number` counts finished restarts, and `node` is being restarted now."""
         return {
             "number": self._number,
             "node": None if self._current is None else self._current.plan.node_id,
@@ -105,7 +106,7 @@ class RollingRestart:
         }
 
     def start(self) -> None:
-        """Start a restart, unless one is running."""
+        """Begin a rolling restart, unless one is running."""
         if self._task is None or self._task.done():
             self._task = spawn(self._run(), "restart the nodes", self._finish)
 

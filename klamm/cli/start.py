@@ -1,4 +1,4 @@
-"""`klamm start`: turns its options into a `ClusterSpec`, and runs that until it is stopped."""
+"""`klamm start`: converts its options to a `ClusterSpec`, and runs the cluster until it is stopped."""
 
 from __future__ import annotations
 
@@ -50,11 +50,11 @@ _SERVICE_HELP: Final = {
 }
 _STOP_ON_CLOSE: Final = "--stop-on-stdin-close"
 _PROGRESS_FROM: Final = 200
-"""With fewer logs, loading is too fast for a progress line."""
+"""The number of logs from which loading shows a progress line."""
 
 
 def add_config_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the arguments for a node's configuration and feature levels, for all commands that need them."""
+    """Add the options for a node's config and feature levels, which `klamm start` and `klamm format` share."""
     parser.add_argument("--config", dest="config_file", metavar="FILE", help="a server.properties file")
     parser.add_argument(
         "--override", metavar="KEY=VALUE", action="append", default=[], help="set one setting; can be repeated"
@@ -180,7 +180,7 @@ def _add_test_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _add_process_arguments(parser: argparse.ArgumentParser) -> None:
-    """Those that concern this process, not the cluster."""
+    """Add the options that configure this process rather than the cluster."""
     parser.add_argument(
         "--ready-file",
         metavar="FILE",
@@ -200,14 +200,14 @@ def _add_process_arguments(parser: argparse.ArgumentParser) -> None:
         help="minimum level of log messages (default: info)",
     )
     parser.add_argument("--as-kafka-server-start", action="store_true", help=argparse.SUPPRESS)
-    # A cluster that klamm 0.1 runs restarts its nodes with these, also after an upgrade.
+    # A running klamm 0.1 supervisor restarts its nodes with these options, even after klamm has been upgraded.
     parser.add_argument("--end-with", type=int, help=argparse.SUPPRESS)
     parser.add_argument("--registry-nodes", default="", help=argparse.SUPPRESS)
     parser.add_argument("--console-nodes", default="", help=argparse.SUPPRESS)
 
 
 def spec_of(args: argparse.Namespace, base: ClusterSpec) -> ClusterSpec:
-    """`base` with the options of a command line. Raises ValueError."""
+    """Return `base`, overridden by the command-line options. Raises ValueError."""
     given = {name: value for name in ClusterSpec._fields if (value := getattr(args, name, None)) is not None}
     features = dict(base.features)
     for entry in args.feature:
@@ -219,7 +219,7 @@ def spec_of(args: argparse.Namespace, base: ClusterSpec) -> ClusterSpec:
 
 
 def read_spec(args: argparse.Namespace) -> ClusterSpec:
-    """What `klamm start` is to run. Raises ValueError, OSError."""
+    """Build the `ClusterSpec` from the --spec file and the command line. Raises ValueError or OSError."""
     base = ClusterSpec()
     if args.spec is not None:
         with open(args.spec, "rb") as file:
@@ -277,7 +277,7 @@ async def _run_node(args: argparse.Namespace, spec: ClusterSpec) -> int:
     async def leave() -> None:
         await node.leave()
         with contextlib.suppress(FileNotFoundError):
-            os.remove(args.ready_file)  # so the parent knows
+            os.remove(args.ready_file)  # tells the parent that the node has left
 
     node = NodeInProcess(node_plan, _show_progress if sys.stderr.isatty() else None)
     runner = Runner(plan, [node])
@@ -303,7 +303,7 @@ async def _run_cluster(args: argparse.Namespace, spec: ClusterSpec) -> int:
 
 
 def _announce(args: argparse.Namespace, runner: Runner, ready: Mapping[str, Any], *, is_first: bool) -> None:
-    """Print how clients connect, the first time, and write the ready file."""
+    """Write the ready file, and the first time also print how clients connect."""
     if runner.preset is not None and is_first:
         text = describe_clients(runner.preset, ready["bootstrap_servers"], runner.plan.spec)
         print(text, file=sys.stderr if args.ready_file == "-" else sys.stdout, flush=True)
@@ -318,7 +318,7 @@ def _announce(args: argparse.Namespace, runner: Runner, ready: Mapping[str, Any]
 
 
 def describe_clients(preset: Preset, bootstrap: str, spec: ClusterSpec) -> str:
-    """How clients connect. Also writes it to a properties file for Java, unless that is the user's own."""
+    """Return the client configuration snippets, and write `client.properties` unless the user has edited that file."""
     from pathlib import Path
 
     from klamm.launch.own_files import has_other_data

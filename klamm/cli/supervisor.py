@@ -1,6 +1,6 @@
-"""`klamm start --brokers`: watches the processes of the nodes, restarts them if requested, and reports each change.
+"""`klamm start --brokers`: supervises the node processes, restarts them if requested, and reports each change.
 
-Every line that a node writes is printed with the node's name in front.
+Each line of a node's output is prefixed with the node's name.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ from klamm.system import processes
 RESTART_DELAY_S: Final = 0.5
 RESTART_DELAY_MAX_S: Final = 30.0
 SHORT_RUN_S: Final = 10.0
-"""If a node dies earlier than this, the delay before its next start grows."""
+"""If a node dies after running for less than this, the delay before its next restart doubles."""
 
 
 class Supervisor:
-    """Create it in its event loop, and call `run` once.
+    """Runs each node of a cluster in its own process. Create it in the event loop, and call `run` once.
 
-    `on_change(ready, is_first)` gets the content of the ready file: when all nodes serve for the first time, and
-    whenever one has died or is back.
+    `on_change(ready, is_first)` receives the ready file's content when all nodes are first serving, and again whenever
+    a node dies or comes back.
     """
 
     def __init__(
@@ -51,7 +51,7 @@ class Supervisor:
         self.nodes = [NodeProcess(node, self._write, log_format, log_level) for node in plan.nodes]
         self.runner = Runner(plan, self.nodes)
         self._restarting: dict[NodeProcess, asyncio.Future[bool]] = {}
-        """The node that a rolling restart has stopped, and whether it serves again."""
+        """The node that a rolling restart has stopped, with a future for whether it comes back."""
         self._on_change, self._is_json = on_change, log_format == "json"
         self._output_lock = threading.Lock()
         self._stopping = asyncio.Event()
@@ -62,7 +62,7 @@ class Supervisor:
             self._rolling = RollingRestart(self.nodes, self._restart, self._check_health, self._log, self._notify)
 
     async def run(self) -> int:
-        """Start all nodes and wait until all have ended. Returns the exit status: 0 after a clean stop."""
+        """Start all nodes and wait until all have exited. Returns the exit status, which is 0 after a clean stop."""
         processes.on_stop(self.stop, self._interrupt)
         processes.on_user_signal(partial(self.on_command, b"restart"))
         watching = None
@@ -81,7 +81,7 @@ class Supervisor:
             await self.runner.stop()
         if watching is not None:
             await watching
-        elif not self._status:  # stopped during the start
+        elif not self._status:  # stopped during startup
             for node in self.runner.nodes:
                 self._report_failure(node.ended.result() if node.ended.done() else "")
         return self._status
@@ -90,7 +90,7 @@ class Supervisor:
         self._stopping.set()
 
     def on_command(self, line: bytes) -> None:
-        """A line from the program that has started klamm. All but `restart` are ignored."""
+        """Handle a line that the parent process wrote to stdin. Only `restart` has an effect."""
         if line != b"restart" or self._stopping.is_set():
             return
         if self._rolling is None:
@@ -123,7 +123,7 @@ class Supervisor:
         await asyncio.gather(*map(self._keep_running, self.nodes))
 
     async def _keep_running(self, node: NodeProcess) -> None:
-        """Wait for the end of a node that serves, and start it again if it should be."""
+        """Wait for a running node to exit, and restart it if requested. Returns when the node stays down."""
         short_runs, started = 0, time.monotonic()
         while True:
             failure = await asyncio.shield(node.ended)
@@ -163,7 +163,7 @@ class Supervisor:
         return await is_back
 
     async def _await_restart(self, node: NodeProcess, delay_s: float) -> bool:
-        """Report the death of a node. Returns whether it is to start again now."""
+        """Report that a node died. With --restart, wait `delay_s`. Returns whether to restart the node."""
         is_restarted = self.runner.plan.spec.restart
         then = f"; restarting in {delay_s:g} s" if is_restarted else ""
         self._log(f"{node.name} ended with {processes.status_text(node.status)}{then}")
@@ -192,14 +192,14 @@ class Supervisor:
         self._on_change(ready, is_first)
 
     def _write(self, name: str | None, text: str) -> None:
-        """Print a line of a node, or of the supervisor itself."""
+        """Print a line of a node's output, or of the supervisor's if `name` is None."""
         if not self._is_json:
             line = f"klamm: {text}" if name is None else f"{name} | {text}"
         elif name is not None and text.startswith('{"'):
             line = f'{{"node": "{name}", {text[1:]}'
         else:
             line = json.dumps({"node": name, "message": text})
-        with self._output_lock, contextlib.suppress(OSError):  # the nodes keep running without a reader of their log
+        with self._output_lock, contextlib.suppress(OSError):  # keep running if nothing reads the log
             sys.stderr.write(f"{line}\n")
             sys.stderr.flush()
 

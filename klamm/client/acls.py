@@ -1,4 +1,7 @@
-"""Creates, lists and deletes ACLs. Their parts have Kafka's names, such as TOPIC, PREFIXED, READ and ALLOW."""
+"""Creates, lists and deletes ACLs.
+
+ACL fields are strings with Kafka's names, such as TOPIC, PREFIXED, READ and ALLOW.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,7 @@ OPERATIONS: Final = (
     "DESCRIBE_CONFIGS", "ALTER_CONFIGS", "IDEMPOTENT_WRITE", "CREATE_TOKENS", "DESCRIBE_TOKENS", "TWO_PHASE_COMMIT",
 )  # fmt: skip
 PERMISSIONS: Final = ("UNKNOWN", ANY, "DENY", "ALLOW")
-"""The names, by their codes."""
+"""In these four tuples, a name's index is its protocol code."""
 _ACLS_PER_STEP: Final = 500
 
 
@@ -53,8 +56,8 @@ def create_acls(acls: Iterable[Acl]) -> Operation[None]:
 
 
 def list_acls(filters: Iterable[Acl]) -> Operation[list[Acl]]:
-    """The ACLs that match one of the filters, sorted."""
-    acls: dict[Acl, None] = {}  # in the broker's order, which is quicker to sort than that of a set
+    """Return the ACLs that match any of the filters, sorted."""
+    acls: dict[Acl, None] = {}  # keeps the broker's order, which sorts faster than a set's
     for one in filters:
         response = yield Send(ANY_BROKER, DescribeAclsRequest(**_filter(one)))
         check(response)
@@ -89,7 +92,7 @@ def _filter(acl: Acl) -> dict[str, Any]:
 
 def _acl(resource: Any, entry: Any) -> Acl:
     def name(names: tuple[str, ...], code: int) -> str:
-        return names[code] if 0 <= code < len(names) else names[0]  # a newer broker can know more
+        return names[code] if 0 <= code < len(names) else names[0]  # a newer broker may send unknown codes
 
     return Acl(
         name(RESOURCE_TYPES, resource.resource_type),

@@ -1,6 +1,6 @@
-"""The driver for programs without an event loop. It works with klamm and with Kafka, also older releases.
+"""The blocking driver for client operations. It works with klamm and with Kafka, including older releases.
 
-Without asyncio, a command starts in half the time: health checks run one every few seconds.
+It avoids importing asyncio, which halves a command's startup time. Health checks run a command every few seconds.
 """
 
 from __future__ import annotations
@@ -42,15 +42,15 @@ R = TypeVar("R")
 _TIMEOUT_MIN_S: Final = 0.1
 """A socket with a timeout of 0 would not wait at all."""
 _LOOKUP_AGE_S: Final = 5.0
-"""After this time leaders are looked up again, so that new partitions are used."""
+"""How long partition leaders are cached. After that, a new lookup discovers added partitions."""
 _FIND_ONE_KEY: Final = 3
 """The last version of FindCoordinator for a single group."""
 _NAMES_SOFTWARE: Final = 3
-"""The first version of ApiVersions with features. Before a login, Kafka allows no second request to choose one."""
+"""The first ApiVersions version with features. It is fixed because Kafka allows no second request before a login."""
 
 
 class BlockingClock(Protocol):
-    """Time in seconds. The module `time` is such a clock."""
+    """A clock in seconds. The `time` module satisfies this protocol."""
 
     def monotonic(self) -> float: ...
     def sleep(self, seconds: float, /) -> None: ...
@@ -61,7 +61,7 @@ class ConnectionFailed(KafkaError):
 
 
 class Unreachable(ConnectionFailed):
-    """No bootstrap server responded. `is_final`: no host name can be resolved, so another attempt is useless."""
+    """No bootstrap server responded. `is_final` means that no host name resolved, so retrying is useless."""
 
     def __init__(self, message: str, is_final: bool = False) -> None:
         super().__init__(errors.BROKER_NOT_AVAILABLE, message)
@@ -72,13 +72,14 @@ class Unreachable(ConnectionFailed):
 
 
 class Refused(Unreachable):
-    """A broker refused the client's credentials, or the client the broker's certificate."""
+    """A broker rejected the client's credentials, or the client rejected the broker's certificate."""
 
 
 class Client:
-    """Connections to the brokers of a cluster. They are opened when needed, also again.
+    """A blocking Kafka client that runs operations. It opens and reopens broker connections as needed.
 
-    `timeout_s` limits the wait for each response. `retry_s`, the same at first, limits repeated attempts.
+    `timeout_s` limits the wait for each response. `retry_s` limits the total time for retries, and defaults to
+    `timeout_s`.
     """
 
     def __init__(
@@ -91,7 +92,7 @@ class Client:
         tls: ssl.SSLContext | None = None,
         login: Login | None = None,
     ) -> None:
-        """Connect to the first of `servers` (host:port) that responds. Raises Unreachable with the reason of each."""
+        """Connect to the first of `servers` (host:port) that responds. Raises Unreachable with each server's error."""
         self.retry_s = timeout_s
         self._servers, self._clock, self._timeout_s = list(servers), clock, max(timeout_s, _TIMEOUT_MIN_S)
         self._client_id, self._tls, self._login = client_id, tls, login
@@ -100,9 +101,12 @@ class Client:
         self._topics: dict[str, tuple[float, TopicLeaders]] = {}
         self._coordinators: dict[str, int] = {}
         self.server = ""
-        """The address of the broker that gets the requests for any broker."""
+        """The address of the broker that receives `ANY_BROKER` requests."""
         self.uses_advertised = False
-        """Whether an only broker is not taken for the bootstrap server, which may be another one that is fenced."""
+        """Whether to use the advertised address even if the cluster lists only one broker.
+
+        Set this if the bootstrap server may be a different, fenced broker.
+        """
         self._any_connection()
 
     def __enter__(self) -> Self:
@@ -152,7 +156,7 @@ class Client:
     # -- lookups
 
     def metadata(self, topics: Iterable[str] = (), *, is_creating: bool = False) -> MetadataResponse:
-        """The brokers and the given topics. Raises KafkaError."""
+        """Request metadata for the given topics, and refresh the cached broker addresses. Raises KafkaError."""
         rows = [MetadataRequest.MetadataRequestTopic(name=name) for name in topics]
         request = MetadataRequest(topics=rows, allow_auto_topic_creation=is_creating)
         response: MetadataResponse = self._send(Send(ANY_BROKER, request))
@@ -163,13 +167,13 @@ class Client:
         return response
 
     def versions(self, broker_id: int) -> Mapping[int, tuple[int, int]]:
-        """API key -> the versions that a broker supports. Raises KafkaError."""
+        """Return the broker's supported version range for each API key. Raises KafkaError."""
         return self._connection(broker_id)[1].versions()
 
     def probe(self, address: str, request: Message, timeout_s: float, *, is_broker: bool) -> Any:
-        """The response to ApiVersions on a connection of its own, which needs no login; None if there is none.
+        """Send an ApiVersions request on a new connection without logging in. Returns None if that fails.
 
-        The listener of a controller may have TLS or not, whatever that for clients has.
+        A controller is tried both without and with TLS, because its listener can differ from the client listener.
         """
         for tls in [self._tls] if is_broker else dict.fromkeys([None, self._tls]):
             with (
@@ -224,11 +228,11 @@ class Client:
         return response
 
     def _send_all(self, sends: Sequence[Send]) -> list[Any]:
-        """Write all requests, then read all responses."""
+        """Send all requests, then read all responses. A failed request's result is a KafkaError."""
         results: list[Any] = [None] * len(sends)
         connections, sent = {}, []
         try:
-            for number, send in enumerate(sends):  # first: finding a broker can take a request of its own
+            for number, send in enumerate(sends):  # connect first, because that may need a Metadata request
                 try:
                     connections[number] = self._connection(send.destination)
                 except KafkaError as error:
@@ -248,7 +252,7 @@ class Client:
                 except OSError as error:
                     results[number] = self._failure(address, error)
         except BaseException:
-            self.close()  # a response that is still to come must not be taken for that of a later request
+            self.close()  # a pending response must not be matched to a later request
             raise
         if any(send.destination == CONTROLLER for send in sends):
             self._forget()
@@ -265,9 +269,10 @@ class Client:
     # -- connections
 
     def _connection(self, destination: int) -> tuple[str, WireClient]:
-        """An only broker is the bootstrap server, whatever address it advertises.
+        """Return the address of the destination broker and a connection to it.
 
-        Inside a container, the address for clients outside cannot be reached.
+        If the cluster has only one broker, the bootstrap connection is used regardless of the advertised address,
+        because inside a container the address advertised to outside clients is unreachable.
         """
         if destination >= 0 and destination not in self._brokers:
             self.metadata()
@@ -283,7 +288,7 @@ class Client:
             raise ConnectionFailed(errors.BROKER_NOT_AVAILABLE, message) from None
 
     def _any_connection(self) -> tuple[str, WireClient]:
-        """The last broker that was used, or else the first that responds."""
+        """Return the connection to the last used broker, or else to the first one that responds."""
         failures: dict[str, Exception] = {}
         for address in dict.fromkeys(filter(None, [self.server, *self._servers, *self._brokers.values()])):
             try:
@@ -302,7 +307,7 @@ class Client:
 
     def _connect(self, address: str) -> WireClient:
         if address in self._connections:
-            if not self._connections[address].is_closed_by_peer():  # as after a restart, or a long idle time
+            if not self._connections[address].is_closed_by_peer():  # closed after a restart or an idle timeout
                 return self._connections[address]
             self._connections.pop(address).close()
         connection = WireClient(address, self._timeout_s, self._client_id, self._tls)
@@ -318,12 +323,12 @@ class Client:
 
 
 def _is_refusal(error: Exception) -> bool:
-    """Whether SASL or TLS failed. The module `ssl` is loaded only for clients that use it."""
+    """Return whether SASL or TLS failed. This avoids importing `ssl`, which only TLS clients load."""
     return isinstance(error, KafkaError) or type(error).__module__ == "ssl"
 
 
 def failure_text(error: Exception) -> str:
-    """Why a connection or request failed."""
+    """Return a short message that says why a connection or request failed."""
     if isinstance(error, TimeoutError):
         return "no response in time"
     if isinstance(error, ConnectionFailed):

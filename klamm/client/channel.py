@@ -1,8 +1,8 @@
-"""The client side of a connection to another node. Responses arrive in the order of the requests.
+"""An asynchronous client connection to another node. Responses arrive in request order.
 
-A channel connects when there is a request to send, also after a lost connection; the caller decides when to retry. With
-negotiation it first requests the peer's versions (KIP-35) and uses the newest common one. Without, as between replicas,
-the caller chooses the version.
+A channel connects, or reconnects, when there is a request to send. It never retries a request; the caller decides that.
+With negotiation, it first asks for the peer's API versions (KIP-35) and uses the newest common version. Without
+negotiation, as between replicas, the caller chooses the version.
 """
 
 from __future__ import annotations
@@ -38,19 +38,19 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 RESPONSE_SIZE_MAX: Final = 1 << 30
-"""No Kafka node sends a larger response: fetches limit their size."""
+"""No Kafka node sends a larger response, because fetch requests limit the response size."""
 _API_VERSIONS_VERSION: Final = 4
 _SIZE: Final = struct.Struct(">i")
 _LOGIN_AFTER: Final = 0.85
-"""The part of a session after which a client authenticates again."""
+"""The fraction of a SASL session's lifetime after which the client reauthenticates."""
 _RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
-"""`struct linger`: on, with a timeout of 0."""
+"""A `struct linger` that is enabled with a timeout of 0, so that closing sends a TCP reset."""
 SOFTWARE_NAME: Final = "klamm"
 SOFTWARE_VERSION: Final = "1"
 
 
 class _Sent(NamedTuple):
-    """A request without a response yet."""
+    """A request that is in flight."""
 
     correlation_id: int
     api: Api
@@ -60,7 +60,7 @@ class _Sent(NamedTuple):
 
 
 class _Unsent(NamedTuple):
-    """A request that waits for the connection. `version` None: the newest common one."""
+    """A request that is waiting for the connection. If `version` is None, the newest common version is used."""
 
     request: Message
     version: int | None
@@ -70,26 +70,26 @@ class _Unsent(NamedTuple):
 
 @cache
 def response_class(key: int) -> type[Message]:
-    """The response class of an API, imported at the first call."""
+    """Return an API's response class, importing it on first use."""
     return message_class(f"{APIS[key].name}Response")
 
 
 class Channels:
-    """What the channels of one event loop share."""
+    """The network, clock, login and buffers that all channels of one event loop share."""
 
     def __init__(self, network: Network, clock: Clock, login: Login | None = None) -> None:
-        """`login`: None if the peers ask for no SASL."""
+        """Create the shared state. `login` is None if the peers do not require SASL."""
         self.network = network
         self.clock = clock
         self.login = login
         self.scratch = memoryview(bytearray(SCRATCH_BYTES))
         self.spares = SpareBuffers()
         self.on_restart: dict[object, Callable[[int], None]] = {}
-        """Called with the id of a broker that has restarted, by who wants to know."""
+        """Callbacks that receive the id of a broker that has restarted, keyed by subscriber."""
 
 
 class Traffic:
-    """What a channel has sent and received."""
+    """Request, response and byte counters of a channel."""
 
     __slots__ = ("bytes_in", "bytes_out", "requests", "responses")
 
@@ -98,10 +98,10 @@ class Traffic:
 
 
 class Channel:
-    """A connection to `host`:`port`. Every reply resolves with the response or a KafkaError:
+    """A connection to `host`:`port` that is opened on demand.
 
-    NETWORK_EXCEPTION (no connection, or it was lost), REQUEST_TIMED_OUT, UNSUPPORTED_VERSION (no common version of the
-    API, or it cannot represent the request).
+    Every reply resolves with the response or with a KafkaError: NETWORK_EXCEPTION if connecting fails or the connection
+    is lost, REQUEST_TIMED_OUT, or UNSUPPORTED_VERSION if no common API version can represent the request.
     """
 
     def __init__(
@@ -125,16 +125,16 @@ class Channel:
         self._is_closed = False
         self.traffic = Traffic()
         self._refusal = ""
-        """Why TLS or SASL failed in the last attempt. It is logged once, not for each attempt."""
+        """The last TLS or SASL failure, kept so that it is not logged again on every attempt."""
         self.versions: Mapping[int, tuple[int, int]] | None = None
-        """API key -> the versions that the peer supported at the last connection; None before the first."""
+        """The peer's version range for each API key, from the last connection. None before the first connection."""
 
     @property
     def is_connected(self) -> bool:
         return self._connection is not None
 
     def send(self, request: Message, version: int | None = None, *, timeout_ms: float | None = None) -> Reply[Message]:
-        """Send a request, by default in the newest common version. `timeout_ms` starts when it is sent."""
+        """Send a request, by default in the newest common version. `timeout_ms` does not include connecting."""
         reply: Reply[Message] = Reply()
         if self._is_closed:
             reply.resolve(KafkaError(errors.NETWORK_EXCEPTION, "the channel is closed"))
@@ -199,13 +199,13 @@ class Channel:
             self._fail_unsent(KafkaError(errors.REQUEST_TIMED_OUT, f"{self.host}:{self.port} does not respond"))
 
     def ready(self, connection: _Connection) -> None:
-        """Send the waiting requests: the connection is ready."""
+        """Send the queued requests, now that the connection is ready."""
         waiting, self._unsent = self._unsent, deque()
         for unsent in waiting:
             connection.send(unsent)
 
     def lost(self, connection: _Connection, error: KafkaError) -> None:
-        """Fail the waiting requests: the connection is closed."""
+        """Fail the queued requests, because the connection was closed."""
         if self._connection is connection:
             self._connection = None
             self._fail_unsent(error)
@@ -270,7 +270,7 @@ class _Connection(asyncio.BufferedProtocol):
     # -- requests --
 
     async def log_in(self, login: Login, timeout_ms: float) -> None:
-        """Authenticate, also again before the session ends. Raises KafkaError."""
+        """Authenticate, and schedule reauthentication before the session expires. Raises KafkaError."""
 
         async def ask(request: Message, version: int) -> Message:
             reply: Reply[Message] = Reply()
@@ -284,7 +284,7 @@ class _Connection(asyncio.BufferedProtocol):
     def _log_in_again(self, login: Login, timeout_ms: float) -> None:
         if self._transport is None:
             return
-        self.is_ready = False  # further requests wait
+        self.is_ready = False  # queue further requests
 
         async def repeat() -> None:
             try:
@@ -383,7 +383,7 @@ class _Connection(asyncio.BufferedProtocol):
         sent.reply.resolve(response)
 
     def _check_at(self, deadline_ms: float) -> None:
-        """Check for timeouts at a deadline. A later request can have an earlier one."""
+        """Schedule the timeout check for `deadline_ms`. A later request can have an earlier deadline."""
         if self._timer is not None:
             self._timer.cancel()
         self._check_ms = deadline_ms
@@ -400,7 +400,7 @@ class _Connection(asyncio.BufferedProtocol):
             self._check_at(first.deadline_ms)
 
     def fail(self, error: KafkaError) -> None:
-        """Close the connection, and fail all requests without a response."""
+        """Close the connection and fail all in-flight requests."""
         self.is_ready = False
         if self._timer is not None:
             self._timer.cancel()
@@ -414,8 +414,8 @@ class _Connection(asyncio.BufferedProtocol):
     def close(self) -> None:
         if self._transport is not None:
             if self._sent:
-                # Discard unsent bytes. These requests are about to be repeated or abandoned, and the peer would still
-                # execute a late copy, whatever has happened since.
+                # Discard unsent bytes. These requests will be retried or abandoned, and the peer would still execute a
+                # late copy, regardless of what has happened since.
                 _reset(self._transport)
             else:
                 self._transport.close()
@@ -423,7 +423,7 @@ class _Connection(asyncio.BufferedProtocol):
 
 
 def _reset(transport: asyncio.Transport) -> None:
-    """Close a connection at once and discard what the system has not sent yet."""
+    """Reset a connection, discarding the data that the kernel has not sent yet."""
     connection = transport.get_extra_info("socket")
     if connection is not None:
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)

@@ -17,14 +17,14 @@ from klamm.kproto.messages.describe_quorum import DescribeQuorumRequest, Replica
 from klamm.kproto.uuids import uuid_text
 
 SILENT_MS: Final = 10_000
-"""A voter that has not fetched for longer is down: voters fetch twice a second."""
+"""A voter that has not fetched for this long is considered down. Running voters fetch twice a second."""
 _METADATA_TOPIC: Final = "__cluster_metadata"
 BROKER, CONTROLLER = "broker", "controller"
 
 
 @dataclass
 class QuorumReplica:
-    """A replica of the metadata log. Times are milliseconds before the leader's response; None: unknown."""
+    """A replica of the metadata log. The ages are relative to the leader's response, and None if unknown."""
 
     node_id: int
     directory_id: str
@@ -46,12 +46,12 @@ class Quorum:
     voters: list[QuorumReplica]
     observers: list[QuorumReplica]
     addresses: dict[int, str]
-    """Voter -> its controller listener, if known."""
+    """The controller listener address of each voter, where known."""
 
 
 @dataclass
 class PartitionState:
-    """`leader_id` is -1 without a leader. `eligible` are the eligible leader replicas (KIP-966)."""
+    """A partition's replicas. `leader_id` is -1 if it has no leader; `eligible` is the ELR (KIP-966)."""
 
     topic: str
     index: int
@@ -76,7 +76,7 @@ class PartitionState:
 
 @dataclass
 class NodeState:
-    """A node with the numbers of its partitions. `out_of_sync`: replicas that are not in the ISR."""
+    """A node and how many partitions it leads, replicates, and replicates without being in the ISR."""
 
     node_id: int
     address: str
@@ -111,7 +111,7 @@ class ClusterState:
 
     @property
     def problems(self) -> list[str]:
-        """As text: unavailable nodes, and partitions without a leader or with replicas out of sync."""
+        """Descriptions of a leaderless quorum, unavailable nodes, and offline or under-replicated partitions."""
         words = []
         if self.quorum.leader_id < 0:
             words.append("the quorum has no leader")
@@ -128,7 +128,7 @@ class ClusterState:
         return not self.problems
 
     def as_json(self) -> dict[str, Any]:
-        """For programs: everything, with each partition."""
+        """Return the full state, including every partition, as JSON-compatible data."""
         topics: dict[str, list[dict[str, Any]]] = {}
         for partition in self.partitions:
             row = asdict(partition)
@@ -151,7 +151,7 @@ class ClusterState:
 
 
 def describe_cluster() -> Operation[ClusterState]:
-    """The state of the cluster, as one broker sees it."""
+    """Return the cluster's state as one broker sees it."""
     request = DescribeClusterRequest(include_cluster_authorized_operations=False, include_fenced_brokers=True)
     try:
         cluster = yield Send(ANY_BROKER, request)
@@ -195,7 +195,7 @@ def describe_quorum() -> Operation[Quorum]:
 
 
 def _quorum_replica(row: ReplicaState, leader: ReplicaState | None) -> QuorumReplica:
-    """The leader's own row has the current time instead of a last fetch."""
+    """Convert a DescribeQuorum row. Ages are relative to the leader's row, whose timestamps are the current time."""
 
     def ago(then_ms: int, now_ms: int) -> int | None:
         return max(now_ms - then_ms, 0) if then_ms >= 0 and now_ms >= 0 else None
@@ -223,7 +223,7 @@ def _nodes(cluster: DescribeClusterResponse, quorum: Quorum, partitions: list[Pa
         node.roles.append(CONTROLLER)
         node.is_silent = voter.is_silent
     for observer in quorum.observers:
-        # A controller that is not a voter yet; observing brokers are in the list already.
+        # An observer that is not a registered broker is a controller that is not a voter yet.
         if observer.node_id not in nodes and not observer.is_silent:
             nodes[observer.node_id] = NodeState(observer.node_id, "", [CONTROLLER])
     for partition in partitions:

@@ -1,4 +1,4 @@
-"""Reads and changes the settings of topics and brokers."""
+"""Reads and changes topic and broker configs."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConf
 TOPIC: Final = 2
 BROKER: Final = 4
 BROKER_LOGGER: Final = 8
-"""Resource types. A broker's name is its id, or empty for the default of all brokers."""
+"""Config resource types. A broker's resource name is its id, or "" for the cluster-wide defaults."""
 SOURCES: Final = {
     1: "DYNAMIC_TOPIC_CONFIG",
     2: "DYNAMIC_BROKER_CONFIG",
@@ -22,7 +22,7 @@ SOURCES: Final = {
     5: "DEFAULT_CONFIG",
     6: "DYNAMIC_BROKER_LOGGER_CONFIG",
 }
-"""Kafka's names for where a value comes from."""
+"""Kafka's names for the config sources, by protocol code."""
 TOPIC_SOURCE, BROKER_SOURCE, BROKER_DEFAULT_SOURCE, DEFAULT_SOURCE = 1, 2, 3, 5
 _SET, _DELETE = 0, 1
 
@@ -32,9 +32,9 @@ Setting = DescribeConfigsResponse.DescribeConfigsResult.DescribeConfigsResourceR
 def describe_configs(
     resource_type: int, names: Iterable[str], *, with_synonyms: bool = False, keys: Iterable[str] = ()
 ) -> Operation[dict[str, list[Setting]]]:
-    """Resource -> its settings, for several topics or one broker. Topics that do not exist are left out.
+    """Return the configs of several topics or of one broker, by resource name. Nonexistent topics are omitted.
 
-    `keys`: only these settings.
+    If `keys` is not empty, only those configs are returned.
     """
     resource, only = DescribeConfigsRequest.DescribeConfigsResource, list(keys) or None
     rows = [resource(resource_type=resource_type, resource_name=name, configuration_keys=only) for name in names]
@@ -50,7 +50,7 @@ def describe_configs(
 def alter_configs(
     resource_type: int, name: str, changes: Iterable[tuple[str, str | None]], *, validate_only: bool = False
 ) -> Operation[None]:
-    """Change settings of one resource, all or none; the others stay. The value None resets a setting."""
+    """Atomically change some configs of one resource (IncrementalAlterConfigs). The value None deletes a config."""
     resource = IncrementalAlterConfigsRequest.AlterConfigsResource
     configs = [
         resource.AlterableConfig(name=key, config_operation=_DELETE if value is None else _SET, value=value)
@@ -62,5 +62,5 @@ def alter_configs(
 
 
 def _destination(resource_type: int, name: str) -> int:
-    """A broker serves requests for its own settings only."""
+    """Return the broker to send the request to. A broker's own configs are only served by that broker."""
     return int(name) if resource_type in (BROKER, BROKER_LOGGER) and name else ANY_BROKER

@@ -1,6 +1,6 @@
-"""Reads topics alone, or as a member of a classic group.
+"""A consumer that reads topics on its own, or as a member of a classic group.
 
-A member shares the topics with other consumers that support the range assignor, as all common clients do.
+It can share a group with any consumer that supports the range assignor, as all common clients do.
 """
 
 from __future__ import annotations
@@ -26,22 +26,22 @@ from klamm.kproto.request import TopicPartition
 
 _SESSION_MS: Final = 45_000
 _REBALANCE_MS: Final = 20_000
-"""Shorter than the timeout of a request: the response to JoinGroup can take so long."""
+"""Shorter than the request timeout, because a JoinGroup response can take this long."""
 _HEARTBEAT_MS: Final = 3000
-"""Also how often offsets are committed, and topics checked for new partitions."""
+"""Also the interval for committing offsets and checking for new partitions."""
 _RANGE: Final = "range"
 _VERSION: Final = struct.pack(">h", 0)
-"""The version in front of subscriptions and assignments."""
+"""The version prefix of serialized subscriptions and assignments."""
 _LEAVE_ONE_MEMBER: Final = 2
 """The last version of LeaveGroup for a single member."""
 _REJOIN: Final = frozenset({errors.REBALANCE_IN_PROGRESS, errors.ILLEGAL_GENERATION, errors.UNKNOWN_MEMBER_ID})
 
 
 class Consumer:
-    """Call `poll` in a loop, `mark_processed` when its records are handled, and `close` at the end.
+    """Consumes topics. Call `poll` in a loop, `mark_processed` after handling its records, and `close` at the end.
 
-    `start`: where to begin in partitions for which the group has no offset. `indexes`: only these partitions, without a
-    group. `has_end`: read only up to where the logs end at the start.
+    `start` is the initial position in partitions without a committed offset. `indexes` selects partitions, and cannot
+    be combined with a group. With `has_end`, reading stops at the log end offsets from the time of assignment.
     """
 
     def __init__(
@@ -57,7 +57,7 @@ class Consumer:
         self._topics, self._start, self._group_id, self._indexes = sorted(set(topics)), start, group_id, indexes
         self._is_committed, self._has_end = is_committed, has_end
         self._partitions: list[TopicPartition] = []
-        """Those of the topics, also if other members read them."""
+        """All partitions of the topics, including those assigned to other members."""
         self._reader: Reader | None = None
         self._processed: dict[TopicPartition, int] = {}
         self._member_id, self._generation = "", -1
@@ -69,7 +69,7 @@ class Consumer:
         return self._reader is not None and self._reader.is_done
 
     def poll(self, now_ms: float, wait_ms: int, limit: int | None = None) -> Operation[list[Consumed]]:
-        """The next records, as `Reader.read` returns them. `now_ms`: a monotonic time."""
+        """Return the next records, as `Reader.read` does. `now_ms` is a monotonic time."""
         if self._reader is None or now_ms >= self._heartbeat_ms:
             self._heartbeat_ms = now_ms + _HEARTBEAT_MS
             is_current = self._reader is not None and (yield from self._keep_membership())
@@ -82,28 +82,28 @@ class Consumer:
         return (yield from self._reader.read(wait_ms, limit))
 
     def mark_processed(self) -> None:
-        """Let the group commit the records that `poll` has returned."""
+        """Mark the records that `poll` has returned as processed, so that the next commit includes them."""
         if self._reader is not None:
             self._processed = dict(self._reader.positions)
 
     def close(self) -> Operation[None]:
-        """Commit, and leave the group, so that the others get the partitions at once."""
+        """Commit and leave the group, so that the other members get the partitions immediately."""
         if self._group_id is not None and self._member_id:
             yield from self._as_member(self._commit())
             request = LeaveGroupRequest(group_id=self._group_id, member_id=self._member_id)
             yield from self._as_member(send_to_coordinator(self._group_id, request, newest=_LEAVE_ONE_MEMBER))
 
     def _assign(self, partitions: list[TopicPartition]) -> Operation[None]:
-        """Find the partitions to read, and where to start."""
+        """Determine the partitions to read, joining the group if there is one, and their start offsets."""
         previous, known = set(self._partitions), self._processed
         self._partitions = partitions
         if self._group_id is not None:
             self._processed = {}
             partitions = yield from self._join(self._group_id)
             for name, indexes in by_topic({partition: partition[1] for partition in partitions}).items():
-                yield from await_topics([name], partitions=max(indexes) + 1)  # the leader may know of more
+                yield from await_topics([name], partitions=max(indexes) + 1)  # the group leader's metadata may be newer
             known = {one: row.offset for one, row in (yield from committed_offsets(self._group_id)).items()}
-        # All records of a partition that was added after the start are new.
+        # A partition that was added while consuming has only new records, so read it from the beginning.
         starts = {
             partition: Position("earliest") if previous and partition not in previous else self._start
             for partition in partitions
@@ -134,7 +134,7 @@ class Consumer:
         return commit_offsets(self._group_id, self._processed, self._member_id, self._generation)
 
     def _as_member(self, operation: Operation[Any]) -> Operation[bool]:
-        """Returns False if the operation is refused because the group has moved on."""
+        """Run a group operation. Returns False if it fails because the member must rejoin."""
         try:
             yield from operation
         except KafkaError as error:
@@ -144,7 +144,7 @@ class Consumer:
         return True
 
     def _join(self, group_id: str) -> Operation[list[TopicPartition]]:
-        """Join, also after a rebalance. Returns the assigned partitions."""
+        """Join or rejoin the group, and return the assigned partitions."""
         subscription = _VERSION + ConsumerProtocolSubscription(topics=self._topics).encode(0)
         while True:
             request = JoinGroupRequest(
@@ -191,14 +191,14 @@ class Consumer:
 
 
 def _unless_id_is_given(joined: Any) -> list[Any]:
-    """The first response to JoinGroup has the member's id in an error."""
+    """Return the response parts to check for errors. MEMBER_ID_REQUIRED is no failure: it carries the member id."""
     return [] if joined.error_code == errors.MEMBER_ID_REQUIRED else [joined]
 
 
 def assign_ranges(
     subscriptions: Mapping[str, Sequence[str]], partition_counts: Mapping[str, int]
 ) -> dict[str, list[TopicPartition]]:
-    """Divide each topic into consecutive ranges, the first members getting one more, as Kafka's RangeAssignor does."""
+    """Assign consecutive partition ranges like Kafka's RangeAssignor, where the first members get the remainder."""
     assigned: dict[str, list[TopicPartition]] = {member_id: [] for member_id in subscriptions}
     for topic, count in sorted(partition_counts.items()):
         members = sorted(member_id for member_id, topics in subscriptions.items() if topic in topics)

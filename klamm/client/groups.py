@@ -1,4 +1,4 @@
-"""Groups of all types: their members, their offsets and lag, and changes of these."""
+"""Lists, describes and deletes groups of all types, and reads and changes their offsets."""
 
 from __future__ import annotations
 
@@ -25,20 +25,20 @@ from klamm.kproto.request import TopicPartition
 from klamm.tuples import NamedTuple
 
 CLASSIC, CONSUMER, SHARE, STREAMS = "classic", "consumer", "share", "streams"
-"""The types of groups. CONSUMER is also the protocol of classic groups that read topics."""
+"""The group types. CONSUMER is also the protocol type of classic consumer groups."""
 TYPES: Final = (CONSUMER, CLASSIC, SHARE, STREAMS)
 HAS_MEMBERS: Final = frozenset(
     {errors.UNKNOWN_MEMBER_ID, errors.NON_EMPTY_GROUP, errors.GROUP_SUBSCRIBED_TO_TOPIC, errors.STALE_MEMBER_EPOCH}
 )
-"""The errors with which coordinators refuse changes of a group that is in use."""
+"""The errors with which a coordinator rejects changes to a group that has active members."""
 _FETCH_ONE_GROUP: Final = 7
 _COMMIT_BY_NAME: Final = 9
-"""The last versions of OffsetFetch for a single group, and of OffsetCommit with names of topics instead of ids."""
+"""The last version of OffsetFetch for a single group, and the last of OffsetCommit with topic names instead of ids."""
 _ROWS_PER_STEP: Final = 250
 
 
 class ListedGroup(NamedTuple):
-    """`state` is empty from brokers before Kafka 2.6."""
+    """A group in a ListGroups response. `state` is empty for brokers before Kafka 2.6."""
 
     group_id: str
     type: str
@@ -47,7 +47,7 @@ class ListedGroup(NamedTuple):
 
 
 class Member(NamedTuple):
-    """`epoch` and `subscribed` are known in consumer and share groups."""
+    """A group member. `epoch` and `subscribed` are only set in consumer and share groups."""
 
     member_id: str
     instance_id: str | None
@@ -59,7 +59,7 @@ class Member(NamedTuple):
 
 
 class Group(NamedTuple):
-    """`epoch` is None for a classic group, whose generation brokers do not show."""
+    """A described group. `epoch` is None for a classic group, because brokers do not report its generation."""
 
     group_id: str
     type: str
@@ -71,7 +71,7 @@ class Group(NamedTuple):
 
 
 class Committed(NamedTuple):
-    """Of a share group: the offset from which it reads on, and the broker's count of the records that are left."""
+    """A committed offset. For a share group, `offset` is the start offset and `lag` is computed by the broker."""
 
     offset: int
     metadata: str = ""
@@ -79,7 +79,10 @@ class Committed(NamedTuple):
 
 
 class PartitionLag(NamedTuple):
-    """A partition that a group reads. None: it has no offset or no member, or the log cannot be read."""
+    """A group's progress in one partition.
+
+    `committed` and `member` are None if there is none. `start` and `end` are None if the log offsets cannot be read.
+    """
 
     partition: TopicPartition
     committed: Committed | None
@@ -89,7 +92,7 @@ class PartitionLag(NamedTuple):
 
     @property
     def lag(self) -> int | None:
-        """As Kafka's tools show it: the distance to the end, also where the records have been deleted."""
+        """The lag as Kafka's tools show it: the distance to the log end, including deleted records."""
         if self.committed is None or self.end is None:
             return None
         return self.end - self.committed.offset if self.committed.lag is None else self.committed.lag
@@ -102,7 +105,7 @@ class PartitionLag(NamedTuple):
 
 
 def list_groups() -> Operation[list[ListedGroup]]:
-    """The groups of all brokers, sorted by id."""
+    """Return the groups of all brokers, sorted by id."""
     backoff = Backoff()
     while True:
         groups = {}
@@ -120,7 +123,7 @@ def list_groups() -> Operation[list[ListedGroup]]:
 
 
 def describe_group(group_id: str, types: Sequence[str] = TYPES) -> Operation[Group]:
-    """State and members of a group that has one of `types`. Raises GROUP_ID_NOT_FOUND."""
+    """Return a group's state and members. Raises GROUP_ID_NOT_FOUND unless the group has one of `types`."""
     for group_type in types:
         request: Any = DescribeGroupsRequest(groups=[group_id])
         if group_type != CLASSIC:
@@ -157,7 +160,7 @@ def _member(group_type: str, group: Any, row: Any) -> Member:
 
 
 def assigned_partitions(assignment: bytes) -> list[TopicPartition]:
-    """The partitions in the assignment of a classic member; none if it is no consumer, such as a worker of Connect."""
+    """Decode a classic member's assignment. Returns [] if the member is not a consumer, such as a Connect worker."""
     try:
         decoded = ConsumerProtocolAssignment.decode_from(assignment, 2, 0)[0] if len(assignment) > 2 else None
     except ProtocolError:
@@ -181,7 +184,7 @@ def delete_group(group_id: str) -> Operation[None]:
 
 
 def committed_offsets(group_id: str, group_type: str = CLASSIC) -> Operation[dict[TopicPartition, Committed]]:
-    """The offsets of a group. Only those of share groups need the type."""
+    """Return a group's committed offsets. `group_type` only matters for share groups."""
     if group_type == SHARE:
         shared = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup(group_id=group_id, topics=None)
         request = DescribeShareGroupOffsetsRequest(groups=[shared])
@@ -203,7 +206,7 @@ def committed_offsets(group_id: str, group_type: str = CLASSIC) -> Operation[dic
 
 
 def group_lag(group: Group) -> Operation[list[PartitionLag]]:
-    """The partitions with an offset or a member, sorted."""
+    """Return the lag of each partition that has a committed offset or an assigned member, sorted by partition."""
     committed = yield from committed_offsets(group.group_id, group.type)
     owners = {partition: member for member in group.members for partition in member.partitions}
     partitions = sorted(committed.keys() | owners.keys())
@@ -220,7 +223,7 @@ def group_lag(group: Group) -> Operation[list[PartitionLag]]:
 def commit_offsets(
     group_id: str, offsets: Mapping[TopicPartition, int], member_id: str = "", generation: int = -1
 ) -> Operation[None]:
-    """Commit as a member, or for a group without members, which need not exist."""
+    """Commit offsets as a member or, without `member_id`, for an empty or nonexistent group."""
     topic = OffsetCommitRequest.OffsetCommitRequestTopic
     row = topic.OffsetCommitRequestPartition
     rows = {one: row(partition_index=one[1], committed_offset=offsets[one], committed_metadata="") for one in offsets}
@@ -237,7 +240,7 @@ def commit_offsets(
 def reset_offsets(
     group_id: str, positions: Mapping[TopicPartition, Position], *, is_preview: bool = False
 ) -> Operation[dict[TopicPartition, tuple[int | None, int]]]:
-    """Move the offsets of a group without members; a new one is created. Returns each offset before and after."""
+    """Reset the offsets of an empty group, creating it if needed. Returns each partition's old and new offset."""
     try:
         group_type = (yield from describe_group(group_id)).type
         before = {one: row.offset for one, row in (yield from committed_offsets(group_id, group_type)).items()}
@@ -263,7 +266,7 @@ def _alter_share_offsets(group_id: str, offsets: Mapping[TopicPartition, int]) -
 def delete_offsets(
     group_id: str, partitions: Collection[TopicPartition]
 ) -> Operation[dict[TopicPartition, KafkaError]]:
-    """Delete offsets of a group that is no share group. Returns the partitions for which this is refused."""
+    """Delete committed offsets, and return the errors by partition. This does not work for share groups."""
     topic = OffsetDeleteRequest.OffsetDeleteRequestTopic
     rows = by_topic({one: topic.OffsetDeleteRequestPartition(partition_index=one[1]) for one in partitions})
     request = OffsetDeleteRequest(group_id=group_id, topics=[topic(name=name, partitions=rows[name]) for name in rows])

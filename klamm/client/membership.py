@@ -1,4 +1,4 @@
-"""Adds and removes the voters of a quorum, and removes the registrations of nodes."""
+"""Adds and removes quorum voters, and unregisters brokers and controllers."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _ADD_TIMEOUT_MS: Final = 10_000
 
 
 def add_voter(cluster_id: str, node_id: int, directory_id: str, listener: tuple[str, str, int]) -> Operation[None]:
-    """Make a controller that has caught up a voter. `listener`: name, host and port. It may be a voter already."""
+    """Add a caught-up controller to the voters, unless it is one already. `listener` is (name, host, port)."""
     name, host, port = listener
     request = AddRaftVoterRequest(
         cluster_id=cluster_id,
@@ -39,12 +39,12 @@ def remove_voter(cluster_id: str, node_id: int, directory_id: str) -> Operation[
 
 
 def unregister_broker(node_id: int) -> Operation[None]:
-    """It may be unregistered already. Its replicas stay assigned to it."""
+    """Unregister a broker, unless it is unregistered already. Its replicas stay assigned to it."""
     yield from _change(UnregisterBrokerRequest(broker_id=node_id), [errors.BROKER_ID_NOT_REGISTERED])
 
 
 def unregister_controller(node_id: int) -> Operation[None]:
-    """It may be unregistered already. Needs metadata.version 4.4-IV2."""
+    """Unregister a controller, unless it is unregistered already. Requires metadata.version 4.4-IV2."""
     yield from _change(UnregisterControllerRequest(controller_id=node_id), [errors.CONTROLLER_ID_NOT_REGISTERED])
 
 

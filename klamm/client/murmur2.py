@@ -1,10 +1,10 @@
-"""The hash of record keys."""
+"""The murmur2 hash, which Kafka's default partitioner applies to record keys."""
 
 from __future__ import annotations
 
 
 def murmur2(data: bytes) -> int:
-    """The hash by which Kafka's clients choose the partition of a key."""
+    """Return the unsigned 32-bit murmur2 hash of `data`, with Kafka's seed."""
     mask, m = 0xFFFFFFFF, 0x5BD1E995
     value = 0x9747B28C ^ len(data)
     end = len(data) & ~3

@@ -1,4 +1,4 @@
-"""Looks up offsets in partitions: the ends of their logs, times, and the positions to which readers and groups move."""
+"""Looks up partition offsets: log start and end, offsets by timestamp, and the positions that consumers seek to."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ from klamm.tuples import NamedTuple
 LATEST: Final = -1
 EARLIEST: Final = -2
 MAX_TIMESTAMP: Final = -3
-"""Special timestamps: the ends of a log, and its record with the largest timestamp."""
+"""The special ListOffsets timestamps for the log end, the log start, and the record with the largest timestamp."""
 _DEBUGGING_REPLICA_ID: Final = -2
 _OFFLINE: Final = frozenset({errors.LEADER_NOT_AVAILABLE, errors.BROKER_NOT_AVAILABLE})
 
 
 class Offset(NamedTuple):
-    """Both are -1 if there is no such record."""
+    """A ListOffsets result. Both fields are -1 if there is no such record."""
 
     offset: int
     timestamp: int
 
 
 class Position(NamedTuple):
-    """A place in a partition. `value` is the offset, the time in ms, or the distance from the current offset."""
+    """A position in a partition. `value` is an offset, a time in ms, or a shift from the current offset."""
 
     kind: Literal["earliest", "latest", "offset", "time", "shift"]
     value: int = 0
@@ -43,10 +43,11 @@ def list_offsets(
     is_partial: bool = False,
     is_replicated: bool = True,
 ) -> Operation[dict[TopicPartition, Offset]]:
-    """The offset of the first record at or after a timestamp, or at a special one.
+    """Return each partition's first offset at or after `timestamp`, which can also be a special value such as LATEST.
 
-    `is_committed`: only before the first open transaction. `is_partial`: leave out the partitions that cannot be read,
-    and do not wait for those that are offline. `is_replicated=False`: also above the high watermark.
+    With `is_committed`, only offsets before the first open transaction count. With `is_partial`, unreadable partitions
+    are omitted and offline ones are not retried. With `is_replicated=False`, offsets above the high watermark count
+    too.
     """
     topic = ListOffsetsRequest.ListOffsetsTopic
     plan = ForLeaders(
@@ -73,7 +74,7 @@ def list_offsets(
 def log_ranges(
     partitions: Collection[TopicPartition], *, is_committed: bool = False, is_partial: bool = False
 ) -> Operation[dict[TopicPartition, tuple[int, int]]]:
-    """The first offset of each log, and the one after its last record. The flags are those of `list_offsets`."""
+    """Return each partition's log start and end offset. The flags are as in `list_offsets`."""
     starts = yield from list_offsets(partitions, EARLIEST, is_partial=is_partial)
     ends = yield from list_offsets(starts, LATEST, is_committed=is_committed, is_partial=is_partial)
     return {partition: (starts[partition].offset, end.offset) for partition, end in ends.items()}
@@ -86,9 +87,10 @@ def find_positions(
     is_committed: bool = False,
     is_partial: bool = False,
 ) -> Operation[dict[TopicPartition, int]]:
-    """The offsets of positions, moved into the log if they are outside. The flags are those of `list_offsets`.
+    """Resolve positions to offsets, clamped to each log's offset range. The flags are as in `list_offsets`.
 
-    A shift begins at the `current` offset, and without one at the end. A time after the last record is the end.
+    A shift is relative to the `current` offset, or to the log end if there is none. A time after the last record
+    resolves to the log end.
     """
     # Negative timestamps have a special meaning.
     times = {partition: max(position.value, 0) for partition, position in positions.items() if position.kind == "time"}

@@ -1,4 +1,4 @@
-"""What an operation yields to its driver. The docstring of the package lists what it gets back."""
+"""The values that an operation yields to its driver. The package docstring lists the result of each."""
 
 from __future__ import annotations
 
@@ -16,17 +16,18 @@ Operation = Generator[Any, Any, R]
 
 ANY_BROKER: Final = -2
 CONTROLLER: Final = -3
-"""Destinations besides the ids of brokers. A driver can send a request for the controller to a broker that forwards."""
+"""Destinations other than a broker id. A driver may send CONTROLLER requests to a broker that forwards them."""
 TIMEOUT_MS: Final = 30_000
-"""How long a broker may work on a request that has a timeout."""
+"""The value for the `timeout_ms` field of requests."""
 _PAUSE_FIRST_MS, _PAUSE_MAX_MS = 2.0, 100.0
 
 
 class Send(NamedTuple):
-    """A request, in the newest version that both sides support, but at most `newest`.
+    """Asks the driver to send a request, in the newest version that both sides support, but at most `newest`.
 
-    The driver's errors: UNSUPPORTED_VERSION if there is no such version or it lacks a field that is set;
-    BROKER_NOT_AVAILABLE if the request was certainly not sent; otherwise NETWORK_EXCEPTION or REQUEST_TIMED_OUT.
+    The driver raises UNSUPPORTED_VERSION if there is no such version or it lacks a field that is set, and
+    BROKER_NOT_AVAILABLE if the request was certainly not sent. Other failures are NETWORK_EXCEPTION or
+    REQUEST_TIMED_OUT.
     """
 
     destination: int
@@ -35,24 +36,24 @@ class Send(NamedTuple):
 
 
 class FindLeaders(NamedTuple):
-    """Where the partitions of topics are. `is_creating`: create missing topics if auto.create.topics.enable is set."""
+    """Asks for the partition leaders of topics. With `is_creating`, the broker may auto-create missing topics."""
 
     topics: Sequence[str]
     is_creating: bool = False
 
 
 class TopicLeaders(NamedTuple):
-    """`leaders`: partition -> the id of its leader, or -1."""
+    """A topic's id and the leader id of each partition, which is -1 if it has no leader."""
 
     topic_id: bytes
     leaders: Mapping[int, int]
 
 
 class FindCoordinator(NamedTuple):
-    """The broker that coordinates a group.
+    """Asks for the id of a group's coordinator.
 
-    Unless `is_creating`, a driver that knows that the cluster has no groups yet can raise GROUP_ID_NOT_FOUND instead of
-    creating the topic of the offsets.
+    Unless `is_creating` is set, a driver that knows that there are no groups yet may raise GROUP_ID_NOT_FOUND instead
+    of creating `__consumer_offsets`.
     """
 
     group_id: str
@@ -60,17 +61,17 @@ class FindCoordinator(NamedTuple):
 
 
 class FindCoordinators:
-    """The brokers that may coordinate groups."""
+    """Asks for the ids of all brokers that may coordinate groups."""
 
 
 class Backoff:
-    """The pauses between the attempts of one loop: `if not (yield backoff): raise`. The driver sets the time limit."""
+    """Exponential backoff for one retry loop, used as `if not (yield backoff): raise`. The driver sets the timeout."""
 
     def __init__(self) -> None:
         self._first_ms: float | None = None
 
     def pause_ms(self, now_ms: float, timeout_ms: float) -> float | None:
-        """For drivers: how long to pause, or None if the first failure was `timeout_ms` ago. The pauses double."""
+        """Return how long the driver should pause, or None if `timeout_ms` has passed since the first failure."""
         if self._first_ms is None:
             self._first_ms = now_ms
         waited_ms = now_ms - self._first_ms
@@ -78,18 +79,18 @@ class Backoff:
 
 
 class Offload(NamedTuple):
-    """A computation that is too long for one step."""
+    """Asks the driver to run a computation that would block the event loop for too long."""
 
     function: Callable[[], Any]
 
 
 def check(*parts: Any) -> None:
-    """Raise the first error of responses or their parts."""
+    """Raise KafkaError for the first response, or part of one, that has an error code."""
     for part in parts:
         if part.error_code:
             raise error_of(part)
 
 
 def error_of(part: Any) -> KafkaError:
-    """The error of a response or one of its parts, with the broker's message if it has sent one."""
+    """Build the KafkaError for a response or a part of one, using the broker's error message if there is one."""
     return KafkaError(part.error_code, getattr(part, "error_message", None) or None)

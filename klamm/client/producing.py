@@ -1,4 +1,4 @@
-"""Appends records to a topic: chooses their partitions, builds batches, and splits those that are too large."""
+"""A producer for one topic: it partitions records, builds batches, and splits batches that are too large."""
 
 from __future__ import annotations
 
@@ -19,22 +19,24 @@ from klamm.kproto.request import TopicPartition
 from klamm.tuples import NamedTuple
 
 _BY_NAME: Final = 12
-"""The last version of Produce with names of topics instead of ids."""
+"""The last Produce version with topic names instead of ids."""
 _BATCH_BYTES: Final = 256 * 1024
 _BATCH_RECORDS: Final = 500
-"""A batch is encoded in one step, unless a single record is larger."""
+"""These limits keep a batch small enough to encode in one event loop step, unless a single record is larger."""
 _REQUEST_BYTES: Final = 4 * 1024 * 1024
 _RECORD_BYTES, _HEADER_BYTES = 20, 50
-"""What a record and a header count in addition to their data."""
+"""The estimated overhead of a record and of a header."""
 _RECORDS_PER_STEP: Final = 200
 _HASHED_BYTES_PER_STEP: Final = 8192
 _TOO_LARGE: Final = frozenset({errors.MESSAGE_TOO_LARGE, errors.RECORD_LIST_TOO_LARGE})
 _FORGOTTEN: Final = frozenset({errors.UNKNOWN_PRODUCER_ID, errors.OUT_OF_ORDER_SEQUENCE_NUMBER})
-"""The broker has dropped the state of an idempotent producer, as after the deletion of its records."""
+"""Errors that mean the broker has lost an idempotent producer's state, for example after its records were deleted."""
 
 
 class NewRecord(NamedTuple):
-    """`partition` None: that of the key. `timestamp_ms` None: now."""
+    """A record to produce. If `partition` is None, the key selects it. If `timestamp_ms` is None, it is the current
+    time.
+    """
 
     partition: int | None
     key: bytes | None
@@ -50,11 +52,11 @@ class Appended(NamedTuple):
 
 
 Results = list[Appended | KafkaError]
-"""In the order of the records."""
+"""One result per record, in the same order."""
 
 
 class _Batch:
-    """The next records of one partition, with their numbers among all records."""
+    """A batch of records for one partition. `numbers` has each record's index in the `produce` call."""
 
     def __init__(self) -> None:
         self.numbers: list[int] = []
@@ -74,10 +76,10 @@ class _Batch:
 
 
 class Producer:
-    """Appends to one topic, with one batch of each partition in flight, so that the order stays.
+    """Produces to one topic, with at most one batch per partition in flight to preserve the order.
 
-    Records without key and partition of one call go to the same partition, as with Kafka's producer; those of the next
-    call to the next. `first_partition` is any number, and chooses the first.
+    Like Kafka's sticky partitioner, each `produce` call sends all records without a key or partition to one partition,
+    and the next call uses the next partition. `first_partition`, modulo the partition count, is the first one.
     """
 
     def __init__(self, topic: str, first_partition: int, *, acks: int = -1, compression: int = 0) -> None:
@@ -87,9 +89,9 @@ class Producer:
         self._sequences: dict[TopicPartition, int] = {}
 
     def make_idempotent(self) -> Operation[None]:
-        """Have brokers drop repeated batches, so that a batch without a response can be sent again.
+        """Get a producer id, so that brokers drop duplicates and a batch without a response can be retried.
 
-        If the cluster refuses this, the producer works without it.
+        If the cluster refuses, the producer continues without idempotence.
         """
         self._producer_id = self._epoch = -1
         self._sequences.clear()
@@ -105,7 +107,7 @@ class Producer:
                     return
 
     def produce(self, records: Sequence[NewRecord], now_ms: int) -> Operation[Results]:
-        """Append records. Raises KafkaError if the topic does not exist; other errors are results."""
+        """Produce records and return their results. Only raises KafkaError if the topic lookup fails."""
         queues = yield from self._batches(records, now_ms)
         results: Results = [KafkaError(errors.UNKNOWN_SERVER_ERROR)] * len(records)
         while queues:
@@ -126,20 +128,20 @@ class Producer:
     def _settle(
         self, partition: TopicPartition, batch: _Batch, row: Any, queue: deque[_Batch], results: Results
     ) -> bool:
-        """Set the results of a batch, or queue it again. Returns whether the next sequence number is unknown."""
+        """Store a batch's results, or requeue the batch. Returns whether the next sequence number is now unknown."""
         if not isinstance(row, KafkaError):
             self._sequences[partition] = add_sequence(self._sequences.get(partition, 0), len(batch.rows))
             for number, record in zip(batch.numbers, batch.rows, strict=True):
                 timestamp_ms = record.timestamp if row.log_append_time_ms < 0 else row.log_append_time_ms
                 results[number] = Appended(partition[1], row.base_offset + record.offset, timestamp_ms)
             return False
-        if row.code in _TOO_LARGE and len(batch.rows) > 1:  # each record may still be allowed
+        if row.code in _TOO_LARGE and len(batch.rows) > 1:  # smaller batches may be accepted
             queue.extendleft(reversed(batch.halves()))
         elif row.code in _FORGOTTEN and partition in self._sequences:
             queue.appendleft(batch)
         else:
             numbers = batch.numbers
-            while queue and row.code in LEADER_MOVED | NO_RESPONSE:  # each would wait as long again
+            while queue and row.code in LEADER_MOVED | NO_RESPONSE:  # fail queued batches, which would time out too
                 numbers += queue.pop().numbers
             for number in numbers:
                 results[number] = row
@@ -168,7 +170,7 @@ class Producer:
         return queues
 
     def _append(self, batches: dict[TopicPartition, _Batch]) -> Operation[dict[TopicPartition, Any]]:
-        """Append one batch to each of several partitions."""
+        """Send one batch to each partition, and return each partition's response row or error."""
         is_idempotent = self._producer_id >= 0
         encoded = {}
         for partition, batch in batches.items():
@@ -191,7 +193,7 @@ class Producer:
         return (yield from send_to_leaders(batches, plan, retried))
 
     def _encode(self, rows: list[Record], sequence: int) -> memoryview:
-        """The batch is writable: a broker in this process sets its offset in place."""
+        """Encode a batch into a writable buffer, because a broker in this process sets the base offset in place."""
         batch = build_batch(
             rows,
             compression=self._compression,

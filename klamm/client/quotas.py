@@ -16,15 +16,16 @@ IP_QUOTAS: Final = ("connection_creation_rate",)
 _MATCH_NAME, _MATCH_DEFAULT, _MATCH_ANY = 0, 1, 2
 
 Entity = Mapping[str, str | None]
-"""Type -> name, or None for the default. A user and a client id can be combined."""
+"""Maps an entity type to a name, or to None for the default entity. A user and a client id can be combined."""
 
 
 def list_quotas(
     entity: Entity, any_of: Collection[str] = (), *, is_strict: bool = False
 ) -> Operation[list[tuple[Entity, dict[str, float]]]]:
-    """The entities that have the parts of `entity`, and any name for the types `any_of`, with their quotas, sorted.
+    """Return the matching entities and their quotas, sorted.
 
-    `is_strict`: only those without further parts.
+    An entity matches if it has all components of `entity`, and any name for each type in `any_of`. With `is_strict`, it
+    must have no other components.
     """
     component = DescribeClientQuotasRequest.ComponentData
     rows = [
@@ -42,7 +43,7 @@ def list_quotas(
 
 
 def alter_quotas(entity: Entity, changes: Mapping[str, float | None]) -> Operation[None]:
-    """Change quotas of one entity; the others stay. The value None removes a quota."""
+    """Change some quotas of one entity. The value None removes a quota."""
     entry = AlterClientQuotasRequest.EntryData
     row = entry(
         entity=[entry.EntityData(entity_type=kind, entity_name=name) for kind, name in entity.items()],

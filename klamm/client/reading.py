@@ -1,4 +1,7 @@
-"""Reads records: `Reader` as a consumer sees them, `fetch_marked` all of them with the state of their transactions."""
+"""Fetches and decodes records.
+
+`Reader` returns records as a consumer sees them. `fetch_marked` returns all batches, with their transaction state.
+"""
 
 from __future__ import annotations
 
@@ -20,20 +23,20 @@ from klamm.kproto.request import TopicPartition
 from klamm.tuples import NamedTuple
 
 ABORTED, PENDING = "aborted", "pending"
-"""States of a transaction that is not known to be committed."""
+"""The states of a transaction that is not known to be committed."""
 _BY_NAME: Final = 12
-"""The last version of Fetch with names of topics instead of ids."""
+"""The last Fetch version with topic names instead of ids."""
 _FETCH_BYTES: Final = 1024 * 1024
 _SMALL_BYTES: Final = 1024 * 1024
-"""Batches that decompress to more are opened outside the event loop."""
+"""Batches that decompress to more than this are decompressed outside the event loop."""
 _BATCH_BYTES_MAX: Final = 256 * 1024 * 1024
 _STEP_BYTES: Final = 32768
 _RECORD_BYTES: Final = 650
-"""What a record costs in addition to its data: a step has up to 50 records."""
+"""The fixed cost of a record, in bytes. It limits a step to about 50 records."""
 
 
 class RecordPace:
-    """Ends steps after some work, whatever the size of the records: `if pace.is_over(record): yield` after each."""
+    """Tells a loop over records when to yield to the event loop: `if pace.is_over(record): yield`."""
 
     __slots__ = ("_left",)
 
@@ -49,14 +52,14 @@ class RecordPace:
 
 
 class Fetched(NamedTuple):
-    """Whole batches of a partition. `is_stable`: they are before its first open transaction."""
+    """Complete batches fetched from a partition. `is_stable` means that they precede the last stable offset."""
 
     data: bytes = b""
     aborted_transactions: Sequence[Any] = ()
     is_stable: bool = True
 
     def batches(self) -> Iterator[tuple[Batch, str | None]]:
-        """Each batch with ABORTED, PENDING or None. Raises CorruptBatch."""
+        """Yield each batch with its transaction state: ABORTED, PENDING or None. Raises CorruptBatch."""
         later = sorted(self.aborted_transactions, key=lambda each: -each.first_offset)
         aborted: set[int] = set()
         for batch in records.batches(self.data):
@@ -71,7 +74,10 @@ class Fetched(NamedTuple):
 
 
 def open_batch(batch: Batch) -> Operation[Iterator[Record]]:
-    """The records, decoded while they are read. Raises CompressionError, and the iterator CorruptBatch."""
+    """Decompress a batch and return a lazy iterator of its records.
+
+    Raises CompressionError. The iterator raises CorruptBatch.
+    """
     if batch.magic != records.MAGIC:
         rows: list[Record] = yield Offload(lambda: list(records.iter_records(batch, _BATCH_BYTES_MAX)))
         return iter(rows)
@@ -84,10 +90,10 @@ def open_batch(batch: Batch) -> Operation[Iterator[Record]]:
 
 
 def fetch_marked(partition: TopicPartition, offset: int, max_bytes: int) -> Operation[Fetched]:
-    """The batches from the one with `offset` on, at least one; none outside the log. Does not wait for records.
+    """Fetch batches from `offset` on, including aborted and open transactions, without waiting for new records.
 
-    Brokers list aborted transactions only for read_committed, which ends at the first open one. So what comes after
-    that takes a second request.
+    Returns at least one batch, unless `offset` is outside the log. Brokers list aborted transactions only for
+    read_committed fetches, which stop at the first open transaction. Reading beyond that takes a second request.
     """
     for is_committed in (True, False):
         plan = _plan({partition: offset}, 0, max_bytes, is_committed)
@@ -120,7 +126,7 @@ def _plan(offsets: Mapping[TopicPartition, int], wait_ms: int, max_bytes: int, i
 
 
 def _fetched(row: Any, is_committed: bool) -> Fetched:
-    """Copies the records: a broker in this process returns views of its files."""
+    """Copy the records out of a Fetch response, because a broker in this process returns views of its files."""
     return Fetched(bytes(row.records or b""), row.aborted_transactions or (), is_committed)
 
 
@@ -131,10 +137,10 @@ class Consumed(NamedTuple):
 
 
 class Reader:
-    """Reads partitions from their `positions` on, up to `ends` or as records come. Control records are skipped.
+    """Reads partitions from `positions` up to `ends`, or indefinitely if that is None. Control records are skipped.
 
-    `positions` always has the offsets after what `read` has returned. `is_committed`: aborted records are skipped, and
-    open transactions awaited. `reset`: where to continue if a position is outside the log, EARLIEST or LATEST.
+    `positions` always has the next offset after what `read` has returned. With `is_committed`, aborted records are
+    skipped and open transactions are waited for. `reset` (EARLIEST or LATEST) applies when a position is out of range.
     """
 
     def __init__(
@@ -149,7 +155,8 @@ class Reader:
         self._ends = ends
         self._is_committed, self._reset = is_committed, reset
         self._unfinished = dict.fromkeys(one for one in positions if ends is None or positions[one] < ends[one])
-        """In the order of the next request: partitions that had records come last, so that none is starved."""
+        """The partitions left to read, in fetch order. Those that returned records move to the end, so none is starved.
+        """
         self._topic_ids: dict[str, bytes] = {}
         self._batches: deque[tuple[TopicPartition, Iterator[tuple[Batch, str | None]]]] = deque()
         self._open: tuple[TopicPartition, Batch, Iterator[Record]] | None = None
@@ -162,9 +169,9 @@ class Reader:
         return self._ends is not None and not self._unfinished
 
     def read(self, wait_ms: int, limit: int | None = None) -> Operation[list[Consumed]]:
-        """The next records: as many as one step can handle, at most `limit`, and maybe none.
+        """Return the next records: at most `limit`, no more than fit in one event loop step, and possibly none.
 
-        Raises KafkaError, also if a topic was deleted or a batch is damaged.
+        Raises KafkaError, for example if a topic was deleted or a batch is corrupt.
         """
         if self._open is None and not self._batches:
             yield from self._fetch(wait_ms)
@@ -193,7 +200,7 @@ class Reader:
         self.positions[partition] = max(self.positions[partition], offset)
 
     def _open_next(self) -> Operation[bool]:
-        """Open the next fetched batch with records for the caller, if there is one."""
+        """Open the next fetched batch that is not aborted or a control batch. Returns False if there is none."""
         while self._batches:
             partition, batches = self._batches[0]
             for batch, state in batches if partition in self._unfinished else ():
@@ -207,7 +214,7 @@ class Reader:
 
     def _fetch(self, wait_ms: int) -> Operation[None]:
         yield from self._check_topics()
-        # A response waits for those of the other leaders: an idle one must not slow down a busy one.
+        # All leaders' responses are awaited together, so an idle leader must not delay a busy one.
         wait_ms = 0 if self._had_records else wait_ms
         plan = _plan(self.positions, wait_ms, _FETCH_BYTES, self._is_committed)
         results = yield from send_once(list(self._unfinished), plan)
@@ -229,15 +236,15 @@ class Reader:
         if moved is None:
             self._backoff = Backoff()
             if self._ends is not None and wait_ms and not self._had_records and not outside:
-                for partition in results:  # for example after a truncation by a new leader: the end does not come
+                for partition in results:  # the end is unreachable, for example after a truncation
                     del self._unfinished[partition]
         elif not (yield self._backoff):
             if self._ends is not None or moved.code != errors.LEADER_NOT_AVAILABLE:
                 raise moved
-            self._backoff = Backoff()  # a reader without an end also waits for a leader without an end
+            self._backoff = Backoff()  # without `ends`, wait indefinitely for a leader
 
     def _check_topics(self) -> Operation[None]:
-        """Positions mean nothing in a new topic with the same name."""
+        """Raise KafkaError if a topic was deleted or recreated, because the positions are then meaningless."""
         topics = yield FindLeaders(list(dict.fromkeys(name for name, _ in self._unfinished)))
         for name, topic in topics.items():
             if isinstance(topic, KafkaError):

@@ -1,4 +1,4 @@
-"""Sends requests to leaders, coordinators and the controller, and again when these have moved."""
+"""Routes requests to partition leaders, coordinators and the controller, and retries when these have moved."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ LEADER_MOVED: Final = frozenset(
         errors.OFFSET_NOT_AVAILABLE,
     }
 )
-"""The broker does not lead the partition, or not yet. Another attempt after a new lookup may succeed."""
+"""Errors that mean the broker is not, or not yet, the leader. A retry after a new lookup may succeed."""
 COORDINATOR_MOVED: Final = frozenset(
     {
         errors.NOT_COORDINATOR,
@@ -51,12 +51,14 @@ COORDINATOR_MOVED: Final = frozenset(
     }
 )
 NO_RESPONSE: Final = frozenset({errors.NETWORK_EXCEPTION, errors.REQUEST_TIMED_OUT})
-"""The request may have had its effect. It is only sent again if a repetition changes nothing."""
+"""Errors after which the request may or may not have been applied. Only idempotent requests are retried."""
 _PARTITIONS_PER_STEP: Final = 250
 
 
 class NoSuchPartition(KafkaError):
-    """The metadata lacks a topic or partition. Unlike the same code from a former leader, this is not retried."""
+    """A topic or partition is not in the metadata. Unlike the same error code from a former leader, this is not
+    retried.
+    """
 
     def __init__(self, topic: str, index: int | None = None) -> None:
         reason = "does not exist" if index is None else f"has no partition {index}"
@@ -64,9 +66,10 @@ class NoSuchPartition(KafkaError):
 
 
 class ForLeaders(NamedTuple):
-    """A request about partitions, of which each leader gets its share.
+    """Describes how to split a request by partition leader.
 
-    `row` builds the part for a partition, `request` the whole from topic -> rows, and `results` takes a response apart.
+    `row` builds one partition's entry, `request` builds a request from the entries by topic, and `results` yields a
+    response's (partition, entry) pairs.
     """
 
     row: Callable[[TopicPartition], Any]
@@ -78,7 +81,10 @@ class ForLeaders(NamedTuple):
 def send_to_leaders(
     partitions: Collection[TopicPartition], plan: ForLeaders, retried: Collection[int] = LEADER_MOVED | NO_RESPONSE
 ) -> Operation[dict[TopicPartition, Any]]:
-    """Partition -> its part of a response, or its KafkaError. Partitions with an error in `retried` are sent again."""
+    """Send a request to the partitions' leaders, and return each partition's response entry or KafkaError.
+
+    Partitions with an error code in `retried` are retried until the driver's timeout.
+    """
     results: dict[TopicPartition, Any] = {}
     backoff = Backoff()
     while True:
@@ -94,7 +100,7 @@ def is_retried(result: Any, retried: Collection[int]) -> bool:
 
 
 def send_once(partitions: Collection[TopicPartition], plan: ForLeaders) -> Operation[dict[TopicPartition, Any]]:
-    """One attempt of `send_to_leaders`, with all leaders at the same time."""
+    """Make one attempt of `send_to_leaders`, sending to all leaders concurrently."""
     topics = yield FindLeaders(list(dict.fromkeys(name for name, _ in partitions)))
     results: dict[TopicPartition, Any] = {}
     led: dict[int, list[TopicPartition]] = {}
@@ -132,7 +138,7 @@ def _leader(topic: TopicLeaders | KafkaError, name: str, index: int) -> int | Ka
 
 
 def checked(results: dict[TopicPartition, T | KafkaError]) -> dict[TopicPartition, T]:
-    """Raise the first error among the results of partitions."""
+    """Raise the first KafkaError among the results, or return them unchanged."""
     for result in results.values():
         if isinstance(result, KafkaError):
             raise result
@@ -140,7 +146,7 @@ def checked(results: dict[TopicPartition, T | KafkaError]) -> dict[TopicPartitio
 
 
 def find_topic(name: str, *, is_creating: bool = False) -> Operation[TopicLeaders]:
-    """The partitions of a topic. `is_creating`: the broker may create it; waits until it exists."""
+    """Return a topic's partition leaders. With `is_creating`, let the broker auto-create the topic and wait for it."""
     backoff = Backoff()
     while True:
         topic: TopicLeaders | KafkaError = (yield FindLeaders([name], is_creating))[name]
@@ -155,7 +161,7 @@ def find_topic(name: str, *, is_creating: bool = False) -> Operation[TopicLeader
 def partitions_of(
     topics: Iterable[str], indexes: Collection[int] = (), *, is_creating: bool = False
 ) -> Operation[list[TopicPartition]]:
-    """The partitions of topics: all, or those with `indexes`, which must exist."""
+    """Return all partitions of the topics, or only those in `indexes`. Raises NoSuchPartition if one is missing."""
     partitions = []
     for name in topics:
         leaders = (yield from find_topic(name, is_creating=is_creating)).leaders
@@ -167,7 +173,7 @@ def partitions_of(
 
 
 def by_topic(rows: Mapping[TopicPartition, T]) -> dict[str, list[T]]:
-    """The rows of partitions, as requests group them."""
+    """Group per-partition values by topic, as requests do."""
     topics: dict[str, list[T]] = {}
     for (name, _), row in rows.items():
         topics.setdefault(name, []).append(row)
@@ -182,7 +188,7 @@ def send_to_coordinator(
     *,
     is_creating: bool = False,
 ) -> Operation[Any]:
-    """The response of a group's coordinator. Raises the first error among its `parts`."""
+    """Send a request to the group's coordinator, with retries. Raises the first error in `parts(response)`."""
     backoff = Backoff()
     while True:
         try:
@@ -197,10 +203,10 @@ def send_to_coordinator(
 def send_to_controller(
     request: Message, parts: Callable[[Any], Iterable[Any]], newest: int | None = None
 ) -> Operation[list[Any]]:
-    """The `parts` of the controller's response, with their errors.
+    """Send a request to the controller, and return `parts(response)` without checking them for errors.
 
-    A KRaft broker forwards the request. Brokers of older clusters refuse it with NOT_CONTROLLER, and it is sent again
-    to the controller that the metadata names.
+    A KRaft broker forwards the request. A broker of an older cluster responds with NOT_CONTROLLER, and the request is
+    retried at the controller named in the metadata.
     """
     destination, backoff = CONTROLLER, Backoff()
     while True:

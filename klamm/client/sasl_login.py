@@ -19,12 +19,12 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
 
 Ask = Callable[["Message", int], Awaitable[Any]]
-"""Sends a request in a version. Raises KafkaError."""
+"""A function that sends a request in the given version and returns the response. Raises KafkaError."""
 
 PLAIN: Final = "PLAIN"
 SCRAM_HASHES: Final = {"SCRAM-SHA-256": "sha256", "SCRAM-SHA-512": "sha512"}
 _ITERATIONS_MIN, _ITERATIONS_MAX = 4096, 1_000_000
-"""With fewer, a false server could find the password; with more, it would hold up the client."""
+"""With fewer iterations, a malicious server could crack the password; with more, it could stall the client."""
 _HANDSHAKE_VERSION, _AUTHENTICATE_VERSION = 1, 2
 
 
@@ -32,22 +32,22 @@ class Login(Protocol):
     """Authenticates connections."""
 
     async def authenticate(self, ask: Ask) -> int:
-        """Authenticate a connection. Returns for how many ms, 0 for ever. Raises KafkaError."""
+        """Authenticate a connection, and return the session lifetime in ms (0: unlimited). Raises KafkaError."""
         ...
 
 
 class SaslLogin:
-    """The credentials of a client."""
+    """Logs in with a user name and password, using PLAIN or SCRAM."""
 
     def __init__(self, mechanism: str, username: str, password: str, *, is_token: bool = False) -> None:
-        """`is_token`: the name is the id of a delegation token, the password its HMAC in base64."""
+        """Store the credentials. With `is_token`, they are a delegation token's id and its base64-encoded HMAC."""
         if mechanism != PLAIN and mechanism not in SCRAM_HASHES:
             raise ValueError(f"the SASL mechanism {mechanism} is not available for clients")
         self._mechanism, self._username, self._password = mechanism, username, password
         self._extension = ",tokenauth=true" if is_token else ""
 
     async def authenticate(self, ask: Ask) -> int:
-        """Authenticate a connection. Returns for how many ms, 0 for ever. Raises KafkaError."""
+        """Authenticate a connection, and return the session lifetime in ms (0: unlimited). Raises KafkaError."""
         await choose(ask, self._mechanism)
         if self._mechanism == PLAIN:
             response = await send(ask, f"\0{self._username}\0{self._password}".encode())
@@ -56,7 +56,7 @@ class SaslLogin:
         return int(response.session_lifetime_ms)
 
     async def _scram(self, ask: Ask, algorithm: str) -> Any:
-        """RFC 5802, without channel binding."""
+        """Run a SCRAM exchange (RFC 5802) without channel binding."""
         name = self._username.replace("=", "=3D").replace(",", "=2C")
         nonce = SystemEntropy().uuid().hex()
         first = f"n={name},r={nonce}{self._extension}"
@@ -77,7 +77,7 @@ class SaslLogin:
 
 
 def scram_proof(algorithm: str, password: str, first: str, challenge: str) -> tuple[str, str]:
-    """The client's last message, and the signature (base64) that the server must return."""
+    """Return the client-final message, and the base64 signature that the server must respond with."""
     parts = dict(part.split("=", 1) for part in challenge.split(","))
     salted = _salted(algorithm, password, parts["s"], int(parts["i"]))
     client_key = hmac.digest(salted, b"Client Key", algorithm)
@@ -91,12 +91,12 @@ def scram_proof(algorithm: str, password: str, first: str, challenge: str) -> tu
 
 @lru_cache(maxsize=8)
 def _salted(algorithm: str, password: str, salt: str, iterations: int) -> bytes:
-    """Takes milliseconds, and is the same for all connections of a user."""
+    """Derive the salted password. It is cached because it takes milliseconds and is the same for each connection."""
     return hashlib.pbkdf2_hmac(algorithm, password.encode(), b64decode(salt), iterations)
 
 
 async def choose(ask: Ask, mechanism: str) -> None:
-    """Begin an exchange. Raises KafkaError if the server does not have the mechanism."""
+    """Send the SaslHandshake. Raises KafkaError if the server has not enabled the mechanism."""
     response = await ask(SaslHandshakeRequest(mechanism=mechanism), _HANDSHAKE_VERSION)
     if response.error_code:
         known = ", ".join(response.mechanisms)
@@ -104,7 +104,7 @@ async def choose(ask: Ask, mechanism: str) -> None:
 
 
 async def send(ask: Ask, data: bytes) -> Any:
-    """One step of the exchange. Raises KafkaError if the server refuses it."""
+    """Send one SaslAuthenticate request and return the response. Raises KafkaError if the server rejects it."""
     response = await ask(SaslAuthenticateRequest(auth_bytes=data), _AUTHENTICATE_VERSION)
     if response.error_code:
         raise KafkaError(response.error_code, response.error_message)

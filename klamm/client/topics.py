@@ -1,4 +1,4 @@
-"""Lists, describes, creates, extends, empties and deletes topics."""
+"""Topic operations: list, describe, create, add partitions, reassign, delete records, and delete."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ _TO_THE_END: Final = -1
 
 @dataclass
 class Partition:
-    """`leader_id` is -1 without a leader. The eligible leader replicas (KIP-966) are None if they are not known."""
+    """A partition's replicas. `leader_id` is -1 if it has no leader. The ELR fields (KIP-966) are None if unknown."""
 
     index: int
     leader_id: int
@@ -54,7 +54,7 @@ class Partition:
 
 @dataclass
 class Topic:
-    """`config` has the settings of the topic itself, without defaults; None if it was not requested."""
+    """A described topic. `config` has the topic-level overrides, and is None until `add_config` fills it in."""
 
     name: str
     topic_id: str
@@ -68,7 +68,7 @@ class Topic:
 
 
 def list_topics(names: Iterable[str] | None = None) -> Operation[list[Topic]]:
-    """These topics, which must exist; without names all topics, sorted by name."""
+    """Return the named topics, which must exist, or all topics sorted by name if `names` is None."""
     rows = None if names is None else [MetadataRequest.MetadataRequestTopic(name=name) for name in names]
     response = yield Send(ANY_BROKER, MetadataRequest(topics=rows, allow_auto_topic_creation=False))
     if names is None:
@@ -82,7 +82,10 @@ def list_topics(names: Iterable[str] | None = None) -> Operation[list[Topic]]:
 
 
 def list_with_eligible(names: Iterable[str] = ()) -> Operation[list[Topic]]:
-    """These topics, or all, with their eligible leader replicas. Brokers before Kafka 3.8 raise UNSUPPORTED_VERSION."""
+    """Return the named topics, or all, including their eligible leader replicas.
+
+    Raises UNSUPPORTED_VERSION with brokers before Kafka 3.8.
+    """
     request_class = DescribeTopicPartitionsRequest
     request = request_class(topics=[request_class.TopicRequest(name=name) for name in sorted(names)])
     topics: dict[str, Topic] = {}
@@ -99,7 +102,7 @@ def list_with_eligible(names: Iterable[str] = ()) -> Operation[list[Topic]]:
 
 
 def _topic(row: Any) -> Topic:
-    """From a response to Metadata or DescribeTopicPartitions."""
+    """Convert a topic of a Metadata or DescribeTopicPartitions response."""
     partitions = []
     for one in sorted(row.partitions, key=lambda one: one.partition_index):
         replicas = list(one.replica_nodes), list(one.isr_nodes), list(one.offline_replicas)
@@ -112,20 +115,20 @@ def _topic(row: Any) -> Topic:
 
 
 def add_config(topics: Iterable[Topic]) -> Operation[None]:
-    """Fill in the settings of topics."""
+    """Fill in each topic's `config` with its topic-level overrides."""
     by_name = {topic.name: topic for topic in topics}
     for name, settings in (yield from describe_configs(TOPIC, by_name)).items():
         by_name[name].config = {row.name: row.value for row in settings if row.config_source == TOPIC_SOURCE}
 
 
 def list_reassignments() -> Operation[dict[TopicPartition, tuple[list[int], list[int]]]]:
-    """The partitions that are moving, with the replicas that are added and removed."""
+    """Return the adding and removing replicas of each partition that is being reassigned."""
     rows = yield from _reassignments()
     return {key: (list(row.adding_replicas), list(row.removing_replicas)) for key, row in rows.items()}
 
 
 def reassignment_targets() -> Operation[dict[TopicPartition, list[int]]]:
-    """The partitions that are moving, with the replicas that they will have."""
+    """Return the target replicas of each partition that is being reassigned."""
     rows = yield from _reassignments()
     return {key: [one for one in row.replicas if one not in row.removing_replicas] for key, row in rows.items()}
 
@@ -140,9 +143,9 @@ def _reassignments() -> Operation[dict[TopicPartition, Any]]:
 def reassign(
     targets: Mapping[TopicPartition, Sequence[int]], *, keeps_count: bool = False
 ) -> Operation[dict[TopicPartition, KafkaError]]:
-    """Begin to move partitions to these replicas. Returns the errors of those that were refused.
+    """Start reassigning partitions to the given replicas, and return the errors by partition.
 
-    `keeps_count`: a change of the number of replicas is refused. This needs Kafka 4.1.
+    With `keeps_count`, changing the replication factor is an error. That option needs Kafka 4.1.
     """
     topic = AlterPartitionReassignmentsRequest.ReassignableTopic
     rows: dict[str, list[Any]] = {}
@@ -160,7 +163,10 @@ def reassign(
 
 
 def log_sizes(broker_id: int, *, is_strict: bool = False) -> Operation[dict[TopicPartition, int]]:
-    """The bytes of each replica on a broker. A user who may not ask gets none, or an error if `is_strict`."""
+    """Return the size in bytes of each replica on a broker.
+
+    If the user is not authorized, this returns {}, or raises KafkaError with `is_strict`.
+    """
     sizes: dict[TopicPartition, int] = {}
     response = yield Send(broker_id, DescribeLogDirsRequest(topics=None))
     if is_strict:
@@ -182,9 +188,9 @@ def create_topic(
     validate_only: bool = False,
     timeout_ms: int = TIMEOUT_MS,
 ) -> Operation[tuple[int, int]]:
-    """Create a topic. -1 means the broker's default; `assignments` are partitions with their replicas.
+    """Create a topic. -1 selects the broker's default, and `assignments` has (partition, replicas) pairs.
 
-    Returns the numbers of partitions and replicas, which brokers before Kafka 2.4 give as -1.
+    Returns the partition count and replication factor, which brokers before Kafka 2.4 report as -1.
     """
     topic = CreateTopicsRequest.CreatableTopic
     row = topic(
@@ -204,7 +210,7 @@ def create_topic(
 
 
 def add_partitions(name: str, count: int, assignments: Sequence[Sequence[int]] = ()) -> Operation[None]:
-    """Add partitions to a topic up to `count`. `assignments`: the replicas of each new one."""
+    """Increase a topic's partition count to `count`. `assignments` has the replicas of each new partition."""
     topic = CreatePartitionsRequest.CreatePartitionsTopic
     rows = [topic.CreatePartitionsAssignment(broker_ids=list(replicas)) for replicas in assignments]
     request = CreatePartitionsRequest(
@@ -214,7 +220,7 @@ def add_partitions(name: str, count: int, assignments: Sequence[Sequence[int]] =
 
 
 def delete_topics(names: Iterable[str], *, if_exists: bool = False, timeout_ms: int = TIMEOUT_MS) -> Operation[None]:
-    """Delete topics. Raises the first error; the others are deleted nevertheless."""
+    """Delete topics. Raises the first error, but the other topics are still deleted."""
     request = DeleteTopicsRequest(topic_names=list(names), timeout_ms=timeout_ms)
     for result in (yield from send_to_controller(request, lambda response: response.responses, _DELETE_BY_NAME)):
         if not (if_exists and result.error_code == errors.UNKNOWN_TOPIC_OR_PARTITION):
@@ -222,9 +228,9 @@ def delete_topics(names: Iterable[str], *, if_exists: bool = False, timeout_ms: 
 
 
 def await_topics(names: Sequence[str], *, partitions: int = 1) -> Operation[bool]:
-    """Wait until the metadata has the topics with at least so many partitions and their leaders; with 0, lacks them.
+    """Wait until each topic has at least `partitions` partitions, all with leaders, or is gone if that is 0.
 
-    Brokers learn of a change one after the other. Returns False if the driver's time is over first.
+    This is needed because metadata changes reach the brokers asynchronously. Returns False on the driver's timeout.
     """
     backoff = Backoff()
     while True:
@@ -243,7 +249,7 @@ def _has_partitions(topic: Any, count: int) -> bool:
 def delete_records(
     offsets: Mapping[TopicPartition, int], retried: Collection[int] = LEADER_MOVED | NO_RESPONSE
 ) -> Operation[dict[TopicPartition, int]]:
-    """Delete the records before an offset in each partition. Returns where the logs start now."""
+    """Delete the records before the given offset in each partition, and return the new log start offsets."""
     topic = DeleteRecordsRequest.DeleteRecordsTopic
     plan = ForLeaders(
         lambda partition: topic.DeleteRecordsPartition(partition_index=partition[1], offset=offsets[partition]),
@@ -257,7 +263,7 @@ def delete_records(
 
 
 def empty_topic(name: str) -> Operation[None]:
-    """Delete all records. Kafka refuses this for compacted topics, so they get another policy for a moment."""
+    """Delete all records of a topic. A compacted topic temporarily gets the policy `compact,delete` to allow that."""
     offsets = dict.fromkeys((yield from partitions_of([name])), _TO_THE_END)
     settings = (yield from describe_configs(TOPIC, [name])).get(name, [])
     policy = next((row for row in settings if row.name == _POLICY), None)
@@ -267,7 +273,7 @@ def empty_topic(name: str) -> Operation[None]:
     restored = [(_POLICY, policy.value if policy.config_source == TOPIC_SOURCE else None)]
     yield from alter_configs(TOPIC, name, [(_POLICY, "compact,delete")])
     try:
-        # Brokers refuse it until they know the new policy.
+        # Brokers respond with POLICY_VIOLATION until they see the new policy.
         yield from delete_records(offsets, LEADER_MOVED | NO_RESPONSE | {errors.POLICY_VIOLATION})
     except KafkaError:
         yield from alter_configs(TOPIC, name, restored)

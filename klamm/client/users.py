@@ -1,4 +1,4 @@
-"""The credentials of users: passwords for SCRAM, and delegation tokens."""
+"""Manages user credentials: SCRAM passwords and delegation tokens."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Message
 
 MECHANISMS: Final = {"SCRAM-SHA-256": 1, "SCRAM-SHA-512": 2}
-"""Name -> code."""
+"""The protocol code of each SCRAM mechanism."""
 ITERATIONS_MIN, ITERATIONS_MAX = 4096, 16384
-"""What brokers accept."""
+"""The range of iteration counts that brokers accept."""
 
 
 class Token(NamedTuple):
-    """Principals have the form `User:alice`. Times are in ms."""
+    """A delegation token. Principals have the form `User:alice`, and times are in ms."""
 
     token_id: str
     hmac: bytes
@@ -41,7 +41,7 @@ class Token(NamedTuple):
 
 
 def list_users(names: Iterable[str] = ()) -> Operation[dict[str, dict[str, int]]]:
-    """User -> mechanism -> iterations, for those of `names` that exist, or for all."""
+    """Return the iteration count by user and mechanism, for the named users that exist, or for all users."""
     rows = [DescribeUserScramCredentialsRequest.UserName(name=name) for name in dict.fromkeys(names)]
     response = yield Send(ANY_BROKER, DescribeUserScramCredentialsRequest(users=rows or None))
     results = [result for result in response.results if result.error_code != errors.RESOURCE_NOT_FOUND]
@@ -71,12 +71,12 @@ def delete_password(user: str, mechanism: str) -> Operation[None]:
 
 
 def _alter(request: Message) -> Operation[None]:
-    """A request has one change: KRaft controllers refuse two for the same user."""
+    """Send a request with a single change, because KRaft controllers reject two changes for the same user."""
     check(*(yield from send_to_controller(request, lambda response: response.results)))
 
 
 def create_token(owner: str | None, renewers: list[str], max_lifetime_ms: int) -> Operation[Token]:
-    """`owner` None: the user of this client. -1 is the broker's lifetime."""
+    """Create a delegation token. The owner defaults to this client's user, and -1 selects the broker's lifetime."""
     rows = [CreateDelegationTokenRequest.CreatableRenewers(**_principal(name)) for name in renewers]
     request = CreateDelegationTokenRequest(renewers=rows, max_lifetime_ms=max_lifetime_ms)
     if owner is not None:
@@ -87,7 +87,7 @@ def create_token(owner: str | None, renewers: list[str], max_lifetime_ms: int) -
 
 
 def list_tokens(owners: Iterable[str]) -> Operation[list[Token]]:
-    """The tokens of these users; without any, all that this client may see."""
+    """Return the tokens of the given owners or, if there are none, all tokens that this client may see."""
     rows = [DescribeDelegationTokenRequest.DescribeDelegationTokenOwner(**_principal(name)) for name in owners]
     return [
         _token(row, list(map(_name, row.renewers)), (row.issue_timestamp, row.expiry_timestamp, row.max_timestamp))
@@ -96,13 +96,13 @@ def list_tokens(owners: Iterable[str]) -> Operation[list[Token]]:
 
 
 def renew_token(hmac: bytes, period_ms: int) -> Operation[int]:
-    """Returns when the token expires now. -1 is the broker's period."""
+    """Renew a token and return its new expiry time. A period of -1 selects the broker's default."""
     response = yield from _send(RenewDelegationTokenRequest(hmac=hmac, renew_period_ms=period_ms))
     return int(response.expiry_timestamp_ms)
 
 
 def expire_token(hmac: bytes, period_ms: int) -> Operation[int]:
-    """Returns when the token expires now. -1 ends it at once."""
+    """Let a token expire after `period_ms`, or immediately for -1. Returns the new expiry time."""
     response = yield from _send(ExpireDelegationTokenRequest(hmac=hmac, expiry_time_period_ms=period_ms))
     return int(response.expiry_timestamp_ms)
 

@@ -78,7 +78,7 @@ class WireClient:
         """Wait for the next response, which must have this correlation id."""
         size, got = struct.unpack(">ii", self._read(8))
         if got != correlation_id or size < 4:
-            # Before reading the rest: another protocol's first bytes are a size of up to 2 GB.
+            # Check before reading the rest, because another protocol's first bytes can look like a size of up to 2 GB.
             raise ProtocolError(f"expected a response with correlation id {correlation_id}, got {got}")
         frame = self._read(size - 4)
         api = APIS[response.__schema__.key]
@@ -94,13 +94,13 @@ class WireClient:
     def ask_newest(self, request: Message, response: type[R], newest: int | None = None) -> R:
         """Send a request in the newest version that the broker supports, and wait for its response.
 
-        `newest` is for requests with fields that later versions do not have. Raises KafkaError with UNSUPPORTED_VERSION
-        if there is no common version.
+        `newest` caps the version, for requests with fields that later versions lack. Raises KafkaError with
+        UNSUPPORTED_VERSION if there is no common version.
         """
         return self.ask(request, self.newest_version(request, newest), response)
 
     def newest_version(self, request: Message, newest: int | None = None) -> int:
-        """The version that `ask_newest` uses."""
+        """Return the version that `ask_newest` would use."""
         api = APIS[type(request).__schema__.key]
         newest = api.high if newest is None else newest
         low, high = self.versions().get(api.key, (0, -1))
@@ -111,7 +111,7 @@ class WireClient:
         return min(high, newest)
 
     def is_closed_by_peer(self) -> bool:
-        """Whether the broker has closed the connection. Call it only while no response is due."""
+        """Return whether the broker has closed the connection. Call this only while no response is pending."""
         with selectors.DefaultSelector() as selector:
             selector.register(self._socket, selectors.EVENT_READ)
             return bool(selector.select(0))
@@ -127,10 +127,10 @@ class WireClient:
             return self.ask(request, version, message_class(f"{name}Response"))
 
         with suppress(StopIteration):
-            login.authenticate(ask).send(None)  # it waits for nothing else than `ask`
+            login.authenticate(ask).send(None)  # one step is enough, because `ask` never suspends
 
     def versions(self) -> Mapping[int, tuple[int, int]]:
-        """API key -> the versions that the broker supports. The first call requests them."""
+        """Return the broker's version range for each API key. The first call sends ApiVersions."""
         if self._versions is None:
             from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 

@@ -1,4 +1,6 @@
-"""What a rule does to the bytes of a request or response: which of them are sent, when, and what happens then."""
+"""A rule's effect on a request or response frame: which bytes are sent, when, and whether the connection
+then closes.
+"""
 
 from __future__ import annotations
 
@@ -13,13 +15,13 @@ if TYPE_CHECKING:
     from klamm.runtime.entropy import Entropy
 
 _GARBLE_FROM: Final = 8
-"""Size and correlation id stay: the frame still arrives, as the response to its request."""
+"""The size and correlation id are not garbled, so that the frame still arrives and is matched to its request."""
 _GARBLED_MAX: Final = 10_000
-"""More would block the event loop."""
+"""Garbling more bytes would block the event loop."""
 
 
 class Effect(NamedTuple):
-    """How to send a frame. `is_held`: only after the rule is released."""
+    """How to send a frame. With `is_held`, it is not sent until the rule is released."""
 
     chunks: Chunks
     delay_ms: float = 0.0
@@ -29,7 +31,7 @@ class Effect(NamedTuple):
 
 
 def effect_on(rule: Rule, chunks: Chunks, entropy: Entropy) -> Effect:
-    """The effect of a rule on a frame, which begins with its size. Errors are in `injected_errors.py`."""
+    """Return a rule's effect on a size-prefixed frame. `do=error` is handled in `injected_errors.py` instead."""
     if rule.do == rules.DELAY:
         return Effect(chunks, delay_ms=rule.delay_ms)
     if rule.do == rules.HOLD:

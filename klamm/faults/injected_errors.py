@@ -1,8 +1,9 @@
-"""Responses with an injected error, built from the request or changed from those of the server.
+"""Builds a response with an injected error from the request, or injects the error into the server's response.
 
-Each item of the request (a topic, a partition, a group) gets its item in the response: requests and responses have the
-same nesting and nearly the same names. Unlike `server/network/error_responses.py`, which reports that a whole request
-has failed, this sets the error of a partition in the partition, where clients handle it.
+Each item of the request (a topic, a partition, a group) gets a matching item in the response. This works for all APIs
+because requests and responses have the same nesting and nearly the same field names. Unlike
+`server/network/error_responses.py`, which fails a whole request, this puts a partition's error on the partition, where
+clients handle it.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ _SYNONYMS: Final = (
     ("group_id", "group", "key"),
     ("user", "name"),
 )
-"""Names of the same thing in requests and responses."""
+"""Groups of field names that mean the same thing in requests and responses."""
 
 ERROR_FIELDS: Final = ("error_code", "partition_error_code")
 ITEM_ERRORS: Final = frozenset(
@@ -37,7 +38,7 @@ ITEM_ERRORS: Final = frozenset(
         errors.INVALID_REPLICA_ASSIGNMENT, errors.NO_REASSIGNMENT_IN_PROGRESS,
     }
 )  # fmt: skip
-"""Errors of a topic or partition: set there, and not for the group or the whole response, if both are possible."""
+"""Errors that belong to a topic or partition. They are set there, even if an outer level also has an error field."""
 WITH_GROUP_ERRORS: Final = (apis.OFFSET_FETCH, apis.DESCRIBE_SHARE_GROUP_OFFSETS)
 """The APIs whose responses have an error for each group, and one for each of its partitions."""
 _OFFSETS_OF_SEVERAL_GROUPS: Final = 8
@@ -54,15 +55,16 @@ _UNSET: Final[dict[str, dict[str, Any]]] = {
     "EpochEndOffset": {"end_offset": -1, "leader_epoch": -1},
     "DeleteRecordsPartitionResult": {"low_watermark": -1},
 }
-"""Class of a struct -> what Kafka's broker sets together with an error, where that is not the schema's default."""
+"""By struct class name, the field values that Kafka sets along with an error, where they differ from the defaults."""
 
 
 def injected_response(
     request: Message, api: Api, version: int, code: int, at: Literal["request", "items", "topics"] = "request"
 ) -> Message | None:
-    """The response to `request` with the error `code`; None if the request has no item that could have the error.
+    """Build a response to `request` with the error `code`. Returns None if the request has no item to put it on.
 
-    `at`: what has failed. With "items" the top level has no error, and with "topics" neither has a group around them.
+    `at` is the level that fails. With "items", the top level has no error. With "topics", a group that contains the
+    topics has none either.
     """
     if at == "request" and code in ITEM_ERRORS and _asks_for_all_offsets(request, api, version):
         return None  # only the server knows the partitions
@@ -79,7 +81,7 @@ def _asks_for_all_offsets(request: Any, api: Api, version: int) -> bool:
 
 
 def has_error_field(cls: type[Struct], version: int) -> bool:
-    """Whether the struct, or one inside it, has an error code."""
+    """Return whether the struct, or a nested one, has an error code field."""
     return any(
         field.exists_in(version)
         and (field.name in ERROR_FIELDS or (field.struct is not None and has_error_field(field.struct, version)))
@@ -88,12 +90,14 @@ def has_error_field(cls: type[Struct], version: int) -> bool:
 
 
 class _Builder:
+    """Builds the structs of an error response, and counts the error fields that it sets."""
+
     def __init__(self, version: int, code: int, at: str) -> None:
         self.version, self.code, self.at = version, code, at
         self.errors_set = 0
 
     def build(self, cls: type[Struct], source: Any, *, is_top: bool = False) -> Struct:
-        """A struct of the response. `source` is its counterpart in the request: a struct or a plain value."""
+        """Build one struct of the response. `source` is its counterpart in the request, a struct or a plain value."""
         fields = [field for field in cls.__schema__.fields if self._exists(field)]
         values: dict[str, Any] = {}
         set_before = self.errors_set
@@ -130,7 +134,7 @@ class _Builder:
         return [self.build(field.struct, item) for item in self._counterparts(field, source)]
 
     def _counterparts(self, field: Field, source: Struct) -> list[Any]:
-        """The items of the request that correspond to the items of an array in the response."""
+        """Return the request items that correspond to the response's array `field`."""
         arrays = [
             other
             for other in source.__schema__.fields
@@ -141,13 +145,13 @@ class _Builder:
         ]
         if field.struct is not None and field.struct.__name__ == "AlterUserScramCredentialsResult":
             return [item for other in matching for item in getattr(source, other.name)]
-        if matching and matching[0].name == "dirs":  # the response to AlterReplicaLogDirs does not name them
+        if matching and matching[0].name == "dirs":  # AlterReplicaLogDirs responses have no directory level
             return [topic for directory in getattr(source, matching[0].name) for topic in directory.topics]
         return list(getattr(source, matching[0].name)) if matching else []
 
 
 def _value_for(field: Field, source: Any, is_top: bool) -> Any:
-    """The value that the request has for a field of the response; None if it has none."""
+    """Return the request's value for a response field, or None if it has none."""
     if not isinstance(source, Struct):
         is_name = field.type == "string" and field.name in (*_SYNONYMS[0], *_SYNONYMS[2], "transactional_id")
         is_number = field.type == "int32" and field.name in _SYNONYMS[1]
@@ -161,7 +165,7 @@ def _value_for(field: Field, source: Any, is_top: bool) -> Any:
 
 
 def inject_error(response: Struct, code: int) -> int:
-    """Set an error in a response of the server and remove its records. Returns how many fields have the error."""
+    """Set an error in a server's response and remove its records. Returns the number of error fields set."""
     count = 0
     fields = {field.name for field in response.__schema__.fields}
     for field in response.__schema__.fields:
@@ -178,5 +182,5 @@ def inject_error(response: Struct, code: int) -> int:
 
 
 def _has_offsets(struct: Struct) -> bool:
-    """Tell whether this is a group in OffsetFetch, which never has a partition's error, even if it is empty."""
+    """Return whether this is a group in OffsetFetch, which never gets a partition error, even if it is empty."""
     return type(struct).__name__ in ("OffsetFetchResponse", "OffsetFetchResponseGroup")

@@ -1,4 +1,4 @@
-"""Errors for some items of a request. The server gets the other items, and the errors are added to its response."""
+"""Fails only some items of a request. The server gets the other items, and the errors are merged into its response."""
 
 from __future__ import annotations
 
@@ -32,19 +32,19 @@ _WIDE_ERRORS: Final = frozenset(
         errors.UNKNOWN_MEMBER_ID, errors.STALE_MEMBER_EPOCH,
     }
 )  # fmt: skip
-"""Errors of a session, a group or a node. If the response has a field for that, clients expect them nowhere else."""
+"""Errors of a session, group or node. Clients expect them only in the outer error field, if the response has one."""
 SENT_WITHOUT_ITEMS: Final = frozenset({apis.METADATA, apis.FETCH, apis.SHARE_FETCH, apis.SHARE_ACKNOWLEDGE})
-"""The server gets these also if all their items fail: it lists the brokers, or counts the requests of a session."""
+"""APIs that reach the server even if all items fail, because it must list the brokers or advance the session epoch."""
 _IDS: Final = ("group_id", "transactional_id", "key", "producer_id", "resource_type", "resource_name")
 
 
 def failing_items(rule: Rule, request: Message, version: int, items: Sequence[Item]) -> frozenset[Item] | None:
-    """The items of a request that get the error of a rule; None if the request fails as a whole."""
+    """Return the items that get the rule's error, or None if the whole request fails."""
     key, is_wide = request.__schema__.key, rule.error in _WIDE_ERRORS
     fields = [field for field in _response_class(key).__schema__.fields if field.exists_in(version)]
     if (
         rule.fails_whole
-        or key == apis.DESCRIBE_LOG_DIRS  # its errors are those of directories
+        or key == apis.DESCRIBE_LOG_DIRS  # its errors belong to directories
         or not item_arrays(request)
         or not any(field.array and field.struct and has_error_field(field.struct, version) for field in fields)
         or (is_wide and any(field.name in ERROR_FIELDS for field in fields))
@@ -59,9 +59,10 @@ def failing_items(rule: Rule, request: Message, version: int, items: Sequence[It
 
 
 class ItemErrors:
-    """The errors of one request. `whole` is that request with the partitions of its session.
+    """The per-item errors of one request. `whole` is the request expanded to all partitions of its session.
 
-    `rest`: what the server gets, or None. `withheld`: the part that it must not apply, or None.
+    `rest` is the request to send to the server, and `withheld` is the part that the server must not apply. Either can
+    be None.
     """
 
     def __init__(
@@ -84,9 +85,9 @@ class ItemErrors:
             self._errors.append((rule, failed))
         withheld = {item for rule, items in failing if not rule.is_forwarded for item in items}
         self.withheld = part_of(whole, names, withheld.__contains__)
-        # A Fetch changes nothing but its session, which must go on.
+        # Forward a Fetch unchanged. It has no side effects except on its session, which must stay intact.
         rest = copy(request) if api.key == apis.FETCH else part_of(request, names, lambda item: item not in withheld)
-        if rest is None and api.key in SENT_WITHOUT_ITEMS and version > 0:  # to Metadata v0, no topics are all
+        if rest is None and api.key in SENT_WITHOUT_ITEMS and version > 0:  # in Metadata v0, [] means all topics
             rest = copy(request)
             rest.topics = []
         if rest is not None and api.key in (apis.FETCH, apis.SHARE_FETCH):
@@ -95,7 +96,7 @@ class ItemErrors:
         self.rest: Message | None = rest
 
     def added_to(self, response: Message | None) -> Message:
-        """Changes the response to `rest`, which is None without one."""
+        """Merge the errors into the server's response to `rest`, or into an empty response if that is None."""
         response = response or self._class()
         if not getattr(response, "error_code", errors.NONE):
             for rule, failed in self._errors:
@@ -103,7 +104,7 @@ class ItemErrors:
         return response
 
     def _merge(self, rule: Rule, into: Struct, failed: Any, order: Any) -> None:
-        """The results are in the order of the request, as some clients rely on that."""
+        """Merge the rows of `failed` into `into`. They keep the request's order, because some clients rely on it."""
         for field in into.__schema__.fields:
             if not (field.array and field.struct and getattr(failed, field.name, None)):
                 continue

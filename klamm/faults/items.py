@@ -1,6 +1,6 @@
-"""The items of a request: its partitions, topics, groups and transactional ids.
+"""Extracts the items of a request: its partitions, topics, groups and transactional ids.
 
-Fields are recognized by the names that Kafka's schemas give them, so this works for all APIs and versions.
+Fields are recognized by their names in Kafka's schemas, so this works for all APIs and versions.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ _ARRAYS: Final = {
     "resources": "resource",
     **dict.fromkeys(("markers", "dirs", "directories"), ""),
 }
-"""The arrays with items -> what their elements are."""
+"""The kind of item in each array field that holds items."""
 _KEY_TYPES: Final = {0: "group", 1: "transactional_id"}
 _RESOURCE_TYPES: Final = {2: "topic", 32: "group"}
 
 
 class Item(NamedTuple):
-    """The smallest thing that a request names, with all that it belongs to."""
+    """An innermost element of a request, such as a partition, together with its topic, group and transactional id."""
 
     group: str | None = None
     transactional_id: str | None = None
@@ -44,14 +44,14 @@ class Item(NamedTuple):
 
 
 def items_of(request: Struct, names: TopicLookup) -> list[Item]:
-    """At least one: a request without arrays is its own item."""
+    """Return the request's items. There is at least one, because a request without arrays is its own item."""
     items: list[Item] = []
     part_of(request, names, lambda item: bool(items.append(item)))  # type: ignore[func-returns-value]
     return items
 
 
 def part_of(request: S, names: TopicLookup, is_kept: Callable[[Item], bool]) -> S | None:
-    """The request with only some of its items; None if there are none. The request itself is not changed."""
+    """Return a copy of the request with only the items that `is_kept` accepts, or None if there are none."""
     key_kind = _KEY_TYPES.get(getattr(request, "key_type", -1), "")
 
     def part(element: Any, kind: str, outer: Item) -> Any:
@@ -71,7 +71,7 @@ def part_of(request: S, names: TopicLookup, is_kept: Callable[[Item], bool]) -> 
 
 
 def item_arrays(element: Any) -> list[str]:
-    """The names of its arrays that have items."""
+    """Return the names of the element's non-empty item arrays."""
     return (
         [name for name in _arrays_of(element.__schema__) if getattr(element, name)]
         if isinstance(element, Struct)
@@ -85,7 +85,7 @@ def _arrays_of(schema: Schema) -> tuple[str, ...]:
 
 
 def _item(element: Any, kind: str, outer: Item, names: TopicLookup) -> Item:
-    """`outer` with what an element of an array adds to it."""
+    """Return the `outer` item, extended with the names in an array element."""
     own: dict[str, Any] = {kind: element}
     if kind == "resource":
         own = {_RESOURCE_TYPES.get(element.resource_type, ""): element.resource_name}
@@ -116,7 +116,7 @@ def _first(element: Struct, *fields: str) -> str | None:
 
 
 def items_text(items: Iterable[Item]) -> str:
-    """Such as `group shop, orders[0-2]`."""
+    """Format items for a message, such as `group shop, orders[0-2]`."""
     words: dict[str, None] = {}
     topics: dict[str, list[int]] = {}
     for item in items:

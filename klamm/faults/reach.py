@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from klamm.kproto.schema import Struct
 
 _KINDS: Final = ({"key_type": 0, "resource_type": 2}, {"key_type": 1, "resource_type": 32})
-"""The values of the fields that decide whether a name is that of a topic, a group or a transactional id."""
+"""Discriminator values that cover each meaning of a name: a topic, a group or a transactional id."""
 
 
 class _AnyTopic:

@@ -1,6 +1,6 @@
-"""Selects the rules that apply to a request: `RuleSet.match` finds the candidates, and `decide` counts them.
+"""Selects the fault rules that apply to a request: `RuleSet.match` finds the candidates, and `decide` picks from them.
 
-These are two steps, because the brokers of a cluster match for themselves, but count together.
+The two steps are separate because each broker of a cluster matches its own requests, but all share the rule counters.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class MatchedRequest(Protocol):
-    """What the rules read of a request."""
+    """The parts of a request that rules can match on."""
 
     @property
     def api_key(self) -> int: ...
@@ -36,34 +36,38 @@ class MatchedRequest(Protocol):
     def client_id(self) -> str | None: ...
 
     def decoded_request(self) -> Message | None:
-        """The body, or None if it cannot be read. Only called if a rule depends on it."""
+        """Decode the request body, or return None if it is malformed. Only called if a rule needs the body."""
         ...
 
 
 class Candidate(NamedTuple):
-    """A rule that matches a request. `items`: those that would get its error; None if it is for the whole request."""
+    """A rule that matches a request, and the items that would get its error (None: the whole request)."""
 
     rule: Rule
     items: frozenset[Item] | None
 
 
 class Match(NamedTuple):
-    """`missed`: the rules that match only the header. The rest is empty unless a rule depends on the body."""
+    """The result of matching one request against all rules.
+
+    `missed` lists the rules that match the header but not the body. `request`, `whole` and `items` are only set if the
+    body had to be decoded.
+    """
 
     candidates: list[Candidate]
     missed: list[Rule]
     request: Message | None
     whole: Message | None
-    """The request with all partitions of its session."""
+    """The request, expanded to all partitions of its fetch session."""
     items: list[Item]
     is_repaired: bool
-    """The server must get `request` in place of what the client has sent."""
+    """Whether `request` was modified to restore a share session, and must replace what the client sent."""
 
 
 def decide(candidates: Iterable[Candidate]) -> list[Candidate]:
-    """Count a request, and return the rules that apply to it.
+    """Count the request in each candidate rule, and return the candidates that apply.
 
-    The first one does. If that has errors for some items, later ones can have errors for the others.
+    Normally only the first eligible rule applies. If it fails only some items, later rules can fail the other items.
     """
     applied: list[Candidate] = []
     for rule, items in candidates:
@@ -77,7 +81,7 @@ def decide(candidates: Iterable[Candidate]) -> list[Candidate]:
 
 
 class RuleSet:
-    """Rules in their order."""
+    """An ordered list of fault rules."""
 
     def __init__(
         self, given: Sequence[Rule], entropy: Entropy, names: TopicLookup, sessions: Sessions | None = None
@@ -116,7 +120,7 @@ class RuleSet:
     def item_errors(
         self, connection_id: int, match: Match, version: int, applied: Sequence[Candidate]
     ) -> ItemErrors | None:
-        """None unless the rules that apply have errors for some items."""
+        """Build the per-item errors of the applied rules, or return None if no rule fails individual items."""
         failing = [(rule, items) for rule, items in applied if items is not None]
         if not failing:
             return None
@@ -127,7 +131,7 @@ class RuleSet:
         return errors
 
     def report(self) -> list[str]:
-        """One line for each rule: how many requests it matched, and how many got the fault."""
+        """Return one line per rule, with how many requests it matched and how many got the fault."""
         return [
             f"{rule.name}: applied to {rule.applied} of {rule.matched} matching requests"
             + (f", {name_of(rule.error)}" if rule.error else "")

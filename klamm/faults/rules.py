@@ -1,4 +1,4 @@
-"""Fault rules: which requests a fault is for, and which fault. Plain data from TOML, JSON or `key=value,...`.
+"""Fault rules, which say what fault to inject into which requests. They are parsed from TOML, JSON or `key=value,...`.
 
 A rule counts the requests that it matches; `nth`, `times` and `probability` select among them.
 """
@@ -29,7 +29,7 @@ DELAY, DROP, CLOSE, ERROR, CUT, HOLD, GARBLE, THROTTLE, COUNT = (
 REQUEST, RESPONSE = "request", "response"
 
 _LOSSES: Final = {"lose_request": REQUEST, "lose_response": RESPONSE}
-"""Names for `close` with a side."""
+"""Aliases for `do=close` with `side=request` or `side=response`."""
 _ACTIONS: Final = (ERROR, *_LOSSES, DELAY, HOLD, COUNT, DROP, CLOSE, CUT, GARBLE, THROTTLE)
 _REQUIRED: Final = {DELAY: "ms", ERROR: "error", CUT: "bytes", GARBLE: "bytes", THROTTLE: "bytes_per_s"}
 _SIDES: Final = {REQUEST: REQUEST, RESPONSE: RESPONSE, "answer": RESPONSE}
@@ -68,15 +68,15 @@ class Ranges:
         return any(low <= number <= high for low, high in self._ranges)
 
     def reaches(self, lowest: int) -> bool:
-        """Whether it has any number from `lowest` on."""
+        """Return whether the set contains a number that is at least `lowest`."""
         return any(max(low, lowest) <= high for low, high in self._ranges)
 
 
 class Rule:
-    """One rule. `matched` counts the requests that it matched, `applied` those that got the fault.
+    """One fault rule. `matched` counts the requests that it matched, and `applied` those that got the fault.
 
-    `id`: its number in a cluster with controls. `is_optional`: a test does not fail if it never applies.
-    `fails_whole`: its error is for the whole request, not only for the items that match.
+    `id` identifies the rule in a cluster with controls. If `is_optional` is set, a test does not fail when the rule
+    never applies. If `fails_whole` is set, the error is for the whole request, not only for the matching items.
     """
 
     def __init__(self, settings: Mapping[str, Any]) -> None:
@@ -120,14 +120,14 @@ class Rule:
         return " ".join(f"{key}={value}" for key, value in settings.items() if key != "name")
 
     def seed_from(self, entropy: Entropy) -> None:
-        """Each rule has random numbers of its own, so that requests that it does not match change none of them."""
+        """Give the rule its own random generator, so that requests which it does not match cannot change its draws."""
         if self._entropy is None and self.probability < 1:
             self._entropy = SeededEntropy(entropy.randrange(1 << 53))
 
     def matches_header(
         self, api_key: int, version: int, client_id: str | None, connection_id: int, node_id: int = -1
     ) -> bool:
-        """Whether the rule matches everything that is known without the request's body."""
+        """Return whether the request matches all conditions that do not depend on its body."""
         return (
             (self.api_keys is None or api_key in self.api_keys)
             and (self.versions is None or version in self.versions)
@@ -155,11 +155,14 @@ class Rule:
 
     @property
     def is_used_up(self) -> bool:
-        """Whether it can never apply again."""
+        """Whether the rule can never apply again, because `times` or `nth` is exhausted."""
         return 0 < self.times <= self.applied or (self.nth is not None and not self.nth.reaches(self.matched + 1))
 
     def count(self, *, is_free: bool = True) -> bool:
-        """Count a matching request, and return whether it gets the fault. `is_free`: no earlier rule applies to it."""
+        """Count a matching request and return whether it gets the fault.
+
+        `is_free` means that no earlier rule took it.
+        """
         is_drawn = self._entropy is None or self._entropy.random() < self.probability
         applies = is_free and is_drawn and not self.is_used_up and (self.nth is None or self.matched + 1 in self.nth)
         self.matched += 1
@@ -229,7 +232,7 @@ def _error_code(value: Any) -> int:
 
 
 def read_rules(text: str, *, is_json: bool) -> list[Rule]:
-    """The rules of a file: TOML with `[[rule]]` tables, or JSON with a list or {"rule": [...]}. Raises RuleError."""
+    """Parse a rule file: TOML with `[[rule]]` tables, or JSON with a list or {"rule": [...]}. Raises RuleError."""
     import json
     import tomllib
 
@@ -248,7 +251,7 @@ def read_rules(text: str, *, is_json: bool) -> list[Rule]:
 
 
 def parse_rule(text: str) -> Rule:
-    """A rule from the command line: `api=Produce,nth=2,do=error,error=NOT_LEADER_OR_FOLLOWER`."""
+    """Parse a command-line rule, such as `api=Produce,nth=2,do=error,error=NOT_LEADER_OR_FOLLOWER`."""
     settings: dict[str, Any] = {}
     for part in text.split(","):
         key, equals, value = part.partition("=")
@@ -259,7 +262,7 @@ def parse_rule(text: str) -> Rule:
 
 
 def broker_rules(texts: Iterable[str], *, can_release: bool = True) -> list[Rule]:
-    """The same for rules in a broker. Raises RuleError, also for one that it cannot apply."""
+    """Parse command-line rules for a broker. Raises RuleError if one is invalid or needs `klamm proxy`."""
     rules = [parse_rule(text) for text in texts]
     for rule in rules:
         _check_for_broker(rule)
@@ -274,7 +277,7 @@ def _check_for_broker(rule: Rule) -> None:
 
 
 def checked_rule(settings: Mapping[str, Any]) -> Rule:
-    """A rule for a broker in which every key has an effect. Raises RuleError."""
+    """Build a broker rule with strict validation: a key that has no effect also raises RuleError."""
     for key, value in settings.items():
         kinds: Any = bool | str if key in ("forward", "optional", "whole") else str if key == "name" else object
         if not isinstance(value, kinds) or (kinds is object and isinstance(value, bool)) or value in ("", [], ()):
@@ -305,7 +308,10 @@ def checked_rule(settings: Mapping[str, Any]) -> Rule:
 
 
 def warn_if_unmatchable(rules: Iterable[Rule]) -> None:
-    """Log the rules of a command line or a file that can never match. Earlier releases accept them, so they stay."""
+    """Log a warning for each rule that can never match.
+
+    This is no error, because earlier releases accept such rules.
+    """
     for rule in rules:
         if reason := never_matches(rule):
             log.warning("the fault rule %s can never match: %s", rule.name, reason)

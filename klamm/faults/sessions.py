@@ -1,4 +1,7 @@
-"""Sessions of Fetch (KIP-227) and ShareFetch (KIP-932). Their requests name only changes of the partitions."""
+"""Tracks the partitions of Fetch (KIP-227) and ShareFetch (KIP-932) sessions, so that fault rules can match them.
+
+An incremental request lists only the partitions that have changed.
+"""
 
 from __future__ import annotations
 
@@ -11,20 +14,24 @@ from klamm.kproto import apis
 from klamm.kproto.schema import ZERO_UUID
 
 Key = tuple[str | bytes, int]
-"""The name or id of a topic, and a partition."""
+"""A topic name or topic id, and a partition index."""
 
 
 class Sessions:
-    """`known(request)`: the partitions of its session, in a broker. The proxy learns them from the requests."""
+    """The partitions of each fetch session.
+
+    A broker passes `known`, which returns the partitions of a request's session. The proxy has no such callback, and
+    learns the partitions from the requests.
+    """
 
     def __init__(self, known: Callable[[Any], Collection[Key]] | None = None) -> None:
         self._known = known
         self._learned: dict[int, dict[Key, None]] = {}
         self.left_out: dict[int, list[Key]] = {}
-        """Connection -> partitions that a fault has removed from its share session. The client does not know."""
+        """The partitions that a fault removed from each connection's share session, without the client knowing."""
 
     def whole(self, connection_id: int, request: Any) -> Any:
-        """The request with all partitions of its session."""
+        """Return the request, expanded to all partitions of its session."""
         if request.__schema__.key not in (apis.FETCH, apis.SHARE_FETCH):
             return request
         if self._known is not None:
@@ -34,7 +41,7 @@ class Sessions:
         return whole
 
     def leave_out(self, connection_id: int, request: Any, failed: Any) -> None:
-        """Change a ShareFetch request so that it acquires no records of the partitions of `failed`."""
+        """Modify a ShareFetch request so that it acquires no records from the partitions in `failed`."""
         if _epoch(request) > 0:
             forgotten = [
                 type(request).ForgottenTopic(topic_id=topic_id, partitions=[index])
@@ -45,7 +52,7 @@ class Sessions:
             self.left_out[connection_id] = _keys(failed.topics)
 
     def repaired(self, connection_id: int, request: Any) -> Any:
-        """The next ShareFetch request, which adds to its session again what was left out."""
+        """Return the ShareFetch request with the partitions added back that `leave_out` removed from its session."""
         left_out = self.left_out.pop(connection_id, None)
         return request if left_out is None else _with_partitions(request, left_out)
 
@@ -69,7 +76,9 @@ def _keys(topics: Iterable[Any]) -> list[Key]:
 
 
 def _with_partitions(request: Any, keys: Iterable[Key]) -> Any:
-    """A request that continues a session, with those of the partitions that it neither names nor forgets."""
+    """Return a copy of an incremental fetch request, plus the partitions in `keys` that it neither lists
+    nor forgets.
+    """
     if _epoch(request) <= 0:
         return request
     named = {*_keys(request.topics), *_keys(request.forgotten_topics_data)}

@@ -1,5 +1,6 @@
-"""`klamm cluster hand-over`: moves a running cluster from klamm to Kafka, or back.
+"""`klamm cluster hand-over` migrates a running cluster from klamm to Kafka, or back.
 
-Begin with `steps.py`. `plan.py` decides which nodes leave and which stay, and `preflight.py` what is in the way.
-`new_nodes.py` designs the new nodes and their settings. A leaving klamm does its own part in `server/decommission.py`.
+New nodes join the cluster, the replicas and the controller quorum move to them, and the old nodes leave. Begin with
+`steps.py`. `plan.py` decides which nodes leave and which stay, `preflight.py` checks the preconditions, and
+`new_nodes.py` chooses the new nodes and their settings. `server/decommission.py` shuts a leaving klamm node down.
 """

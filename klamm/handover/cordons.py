@@ -1,7 +1,7 @@
-"""Keeps new topics off the brokers that have only joined, and off those that are leaving (KIP-1066).
+"""Cordons joining and leaving brokers, so that no new topics are placed on them (KIP-1066).
 
-Until partitions move, the user can give up and stop the new nodes, so no partition may depend on them. A mark among the
-brokers' defaults names these nodes, because a node that is down cannot say what it runs.
+Until partitions move, the user can abort and stop the new nodes, so no partition may depend on them. The joining nodes
+are recorded in the cluster-wide default configs, because a node that is down cannot report what it runs.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ def cordon(node_id: int, *, is_on: bool = True) -> Operation[None]:
 
 
 def controller_sees(node_id: int, *, is_on: bool) -> Operation[bool]:
-    """Return whether the controller has that state of the broker's cordon, by validating a topic on the broker.
+    """Return whether the controller sees the broker's cordon as `is_on`, by validating a topic assigned to the broker.
 
-    It returns True if the user may not create topics, because nothing else shows the controller's view.
+    Returns True if the user may not create topics, because there is no other way to learn the controller's view.
     """
     try:
         yield from topics.create_topic("klamm-hand-over-probe", assignments=[(0, [node_id])], validate_only=True)
@@ -43,7 +43,7 @@ def controller_sees(node_id: int, *, is_on: bool) -> Operation[bool]:
 
 
 def joining_ids(defaults: Iterable[str]) -> set[int]:
-    """Return the nodes that a hand-over has added, from the names of the defaults of all brokers."""
+    """Return the ids of the nodes that a hand-over has added, given the names of the cluster-wide default configs."""
     ids = (name.removeprefix(_JOINING) for name in defaults if name.startswith(_JOINING))
     return {int(text) for text in ids if text.isascii() and text.isdigit()}
 

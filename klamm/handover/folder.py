@@ -1,4 +1,4 @@
-"""The folder of a hand-over: `node-ID/server.properties` for each new node, and a file that names the cluster."""
+"""The hand-over directory: `node-ID/server.properties` for each new node, and an index file with the cluster id."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _HEADER: Final = "# Written by `klamm cluster hand-over`. You can edit it before
 
 
 def addresses_in(listeners: str) -> dict[str, Address]:
-    """By the names of the listeners, in their order."""
+    """Parse a `listeners` value into a dict from listener name to address, in the same order."""
     entries = {entry.partition("://")[0].upper(): parse_address(entry) for entry in split_list(listeners)}
     return {name: address for name, address in entries.items() if address is not None}
 
@@ -40,7 +40,7 @@ def folder_of(wishes: HandOverOptions, node_id: int) -> Path:
 def node_of(
     node_id: int, settings: Mapping[str, str], wishes: HandOverOptions, client_listener: str, registry_port: int | None
 ) -> NewNode:
-    """Raises ValueError if the settings do not describe this node."""
+    """Build a `NewNode` from its settings. Raises ValueError if the id, roles or listeners are wrong."""
     config = folder_of(wishes, node_id) / SETTINGS_FILE
     roles = sorted(split_list(settings.get("process.roles", "")))
     addresses = addresses_in(settings.get(LISTENERS, "")) | addresses_in(settings.get(ADVERTISED, ""))
@@ -65,7 +65,10 @@ def node_of(
 
 
 def write(design: TargetCluster, wishes: HandOverOptions) -> None:
-    """Write the folder. After a kill, `read` finds all nodes or none. Raises ValueError, OSError."""
+    """Write the hand-over directory. Raises ValueError or OSError.
+
+    If the process is killed meanwhile, `read` finds either all nodes or none.
+    """
     if read(wishes, design.cluster_id):
         raise ValueError(f"{wishes.directory} has the files of an earlier run")
     index = {
@@ -77,7 +80,7 @@ def write(design: TargetCluster, wishes: HandOverOptions) -> None:
         "old_controllers": design.old_controllers,
     }
     wishes.directory.mkdir(parents=True, exist_ok=True)
-    # The first index claims the folder, and the second one makes its nodes count.
+    # The first index claims the directory. The nodes only exist once the second index lists them.
     _write_index(wishes, index | {"nodes": []})
     for node in design.nodes:
         lines = [f"{name}={escape_for_java(text)}\n" for name, text in node.settings.items()]
@@ -86,7 +89,10 @@ def write(design: TargetCluster, wishes: HandOverOptions) -> None:
 
 
 def read(wishes: HandOverOptions, cluster_id: str | None) -> list[NewNode]:
-    """The nodes of an earlier run, as their files are now; none without one. Raises ValueError, OSError."""
+    """Read the new nodes of an earlier run, including the user's edits. Returns [] if there was no earlier run.
+
+    Raises ValueError or OSError.
+    """
     if not os.path.lexists(wishes.directory) or (
         wishes.directory.is_dir() and set(os.listdir(wishes.directory)) <= {f"{_INDEX}.tmp"}
     ):
@@ -110,7 +116,7 @@ def read(wishes: HandOverOptions, cluster_id: str | None) -> list[NewNode]:
 
 
 def _refuse_other_wishes(nodes: list[NewNode], wishes: HandOverOptions) -> None:
-    """The files decide, so an option that contradicts them would have no effect."""
+    """Raise ValueError if an option contradicts the existing node files, because it would be silently ignored."""
     brokers = sum(bool(node.address) for node in nodes)
     is_met = {
         "--brokers": wishes.brokers in (None, brokers),
@@ -129,7 +135,7 @@ def _refuse_other_wishes(nodes: list[NewNode], wishes: HandOverOptions) -> None:
 
 
 def earlier_settings(log_dir: str, cluster_id: str) -> dict[str, str]:
-    """The file of an old node that a hand-over has made on this machine; empty for any other node."""
+    """Return an old node's `server.properties` if an earlier hand-over created the node on this machine, else {}."""
     folder = Path(log_dir).parent
     with contextlib.suppress(OSError):
         if json_object((folder.parent / _INDEX).read_bytes()).get("cluster_id") == cluster_id:
@@ -138,7 +144,7 @@ def earlier_settings(log_dir: str, cluster_id: str) -> dict[str, str]:
 
 
 def forget_old_controllers(nodes: list[NewNode], wishes: HandOverOptions) -> None:
-    """Remove their addresses from the files, once they have left: another cluster may get their ports."""
+    """Remove the departed controllers' addresses from the node files, because another cluster may reuse the ports."""
     old = _index(wishes)["old_controllers"]
     for node in nodes:
         before = node.settings.get(BOOTSTRAP, "")
@@ -162,5 +168,5 @@ def _index(wishes: HandOverOptions) -> dict[str, Any]:
 
 
 def cluster_of(wishes: HandOverOptions) -> str:
-    """The id of the cluster for which the folder was written."""
+    """Return the cluster id that is stored in the hand-over directory."""
     return str(_index(wishes)["cluster_id"])

@@ -1,4 +1,4 @@
-"""Formats and starts the new nodes: by hand, or with `--start` as processes that outlive the command."""
+"""Formats and starts the new nodes as detached processes (`--start`), or prints the commands for doing so by hand."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ _LOG: Final = "node.log"
 _PID: Final = "pid"
 _LOG_TAIL_BYTES: Final = 1 << 16
 _LAST_LINES: Final = 40
-"""Without those of stack traces. An error before them was not the cause of the end."""
+"""How many log lines, not counting stack traces, are searched for the reason why a node exited."""
 _HEAP: Final = "1g"
-"""As in Kafka's own script."""
+"""The default of `kafka-server-start.sh`."""
 _JAVA_VARIABLES: Final = ("KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_OPTS")
 
 
 def commands(node: NewNode, wishes: HandOverOptions, cluster_id: str) -> list[str]:
-    """The lines for a shell that format and start the node."""
+    """Return the shell commands that format and start the node."""
     if wishes.engine != KAFKA:
         return [shlex.join(["klamm", *arguments]) for arguments in _klamm_arguments(node, cluster_id)]
     options = " ".join(_java_options(node))
@@ -38,7 +38,7 @@ def commands(node: NewNode, wishes: HandOverOptions, cluster_id: str) -> list[st
 
 
 def missing_programs(wishes: HandOverOptions) -> list[str]:
-    """Return what `ensure_running` needs and this machine lacks. It downloads nothing."""
+    """Return an error message if this machine lacks a program that `ensure_running` needs. Downloads nothing."""
     if wishes.engine != KAFKA or wishes.installation is not None:
         return []
     try:
@@ -49,7 +49,7 @@ def missing_programs(wishes: HandOverOptions) -> list[str]:
 
 
 def ensure_running(node: NewNode, wishes: HandOverOptions, cluster_id: str) -> None:
-    """Format and start the node unless it runs. Does not wait for it. Raises ValueError, OSError."""
+    """Format and start the node unless it is running, without waiting for it. Raises ValueError or OSError."""
     folder = node.config.parent
     if detached.is_running(folder / _LOG):
         return
@@ -67,7 +67,7 @@ def ensure_running(node: NewNode, wishes: HandOverOptions, cluster_id: str) -> N
     else:
         steps = [[sys.executable, "-m", "klamm", *each] for each in _klamm_arguments(node, cluster_id)]
     is_formatted = all((path / FILE).exists() for path in node.log_dirs)
-    # Variables that configured the old node would override the file of a new klamm.
+    # KAFKA_* variables that configured the old node would override a new klamm node's config file.
     environment = {
         name: text for name, text in os.environ.items() if name == "KAFKA_OPTS" or not name.startswith("KAFKA_")
     }
@@ -75,7 +75,7 @@ def ensure_running(node: NewNode, wishes: HandOverOptions, cluster_id: str) -> N
 
 
 def failure(node: NewNode) -> str | None:
-    """The cause from its log if `ensure_running` has started the node, and it has ended."""
+    """Return the cause from the node's log if `ensure_running` started the node and it has exited, else None."""
     log = node.config.parent / _LOG
     if not log.exists() or detached.is_running(log):
         return None
@@ -90,13 +90,16 @@ def failure(node: NewNode) -> str | None:
 
 
 def _format_arguments(node: NewNode, cluster_id: str) -> list[str]:
-    # With =, because an id can begin with a hyphen.
+    # Use `--cluster-id=ID`, because an id can begin with a hyphen.
     arguments = ["format", "--config", str(node.config), f"--cluster-id={cluster_id}", "--ignore-formatted"]
     return [*arguments, "--no-initial-controllers"]
 
 
 def _klamm_arguments(node: NewNode, cluster_id: str) -> list[list[str]]:
-    """The file has all that differs from Kafka's defaults, so the test profile must add nothing."""
+    """Return the arguments for `klamm format` and `klamm start`.
+
+    Both use `--profile kafka`, because the config file is written relative to Kafka's defaults.
+    """
     start = ["start", "--config", str(node.config), "--profile", "kafka"]
     if node.registry_port is not None:
         start += ["--registry", str(node.registry_port)]
@@ -104,7 +107,7 @@ def _klamm_arguments(node: NewNode, cluster_id: str) -> list[list[str]]:
 
 
 def _java_options(node: NewNode) -> list[str]:
-    """Kafka takes a JAAS file, and the addresses from which it may read keys and tokens, as options of the JVM."""
+    """Return the JVM options for the JAAS file and the allowed OAuth URLs, which Kafka reads from system properties."""
     names = ("sasl.oauthbearer.jwks.endpoint.url", "sasl.oauthbearer.token.endpoint.url")
     urls = ",".join(sorted({text for name, text in node.settings.items() if name.endswith(names)}))
     properties = {"org.apache.kafka.sasl.oauthbearer.allowed.urls": urls, JAAS_FILE: node.settings.get(JAAS_FILE)}

@@ -1,4 +1,4 @@
-"""Who is what in a cluster: klamm or Kafka, and which nodes a hand-over has marked as leaving."""
+"""Finds out which software each node of a cluster runs, and which nodes a hand-over has marked as leaving."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 ENGINE_NAMES: Final = {KAFKA: "Kafka", KLAMM: "klamm"}
 OTHER: Final = "other"
-"""The engine of a node that is not known to be Kafka, or a klamm that can take part in a hand-over."""
+"""The engine of a node that is neither known to be Kafka nor a klamm version that supports hand-overs."""
 _REQUEST: Final = ApiVersionsRequest(client_software_name=features.ASKING_SOFTWARE, client_software_version="1")
 
 
@@ -36,14 +36,15 @@ EARLIER_KLAMM: Final = Software(OTHER, "an earlier klamm")
 
 
 def software_of(client: Client, state: ClusterState, timeout_s: float) -> dict[int, Software]:
-    """Return what each node runs, for the nodes that respond. Raises KafkaError.
+    """Return the software of each node that responds. Raises KafkaError.
 
-    A klamm names itself in ApiVersions. One before 0.2 does not, so a broker only counts as Kafka if it has Kafka's
-    loggers. A separate controller cannot be asked for them, and counts as Kafka unless a broker is an earlier klamm.
+    klamm identifies itself in ApiVersions, but only since 0.2. So a broker counts as Kafka only if it has Kafka's
+    loggers. A dedicated controller cannot be asked for its loggers, and counts as Kafka unless a broker runs an earlier
+    klamm.
     """
     responses = {}
     for node in state.nodes:
-        if len(state.nodes) == 1:  # also behind an address that it does not advertise
+        if len(state.nodes) == 1:  # works even if its advertised address is unreachable
             responses[node.node_id] = client.run(_versions())
         elif node.address and not node.is_fenced and not node.is_silent:
             responses[node.node_id] = client.probe(node.address, _REQUEST, timeout_s, is_broker=BROKER in node.roles)
@@ -56,7 +57,7 @@ def software_of(client: Client, state: ClusterState, timeout_s: float) -> dict[i
         try:
             found[node.node_id] = client.run(_by_loggers(node.node_id, found[node.node_id]))
         except KafkaError as error:
-            if error.code == errors.CLUSTER_AUTHORIZATION_FAILED:  # the name is good enough for a status
+            if error.code == errors.CLUSTER_AUTHORIZATION_FAILED:  # the unverified name is good enough for a status
                 found[node.node_id] = found[node.node_id]._replace(engine=OTHER)
             else:
                 del found[node.node_id]
@@ -80,7 +81,7 @@ def _software(response: ApiVersionsResponse) -> Software:
 
 
 def release_of(metadata_version: int) -> str:
-    """The first release of Kafka with that level, such as "4.1"; empty if klamm does not know the level."""
+    """Return the first Kafka release with this metadata.version, such as "4.1", or "" if the level is unknown."""
     return features.VERSION_NAMES.get(metadata_version, "").partition("-")[0]
 
 
@@ -91,17 +92,17 @@ def _versions() -> Operation[ApiVersionsResponse]:
 
 
 def feature_levels() -> Operation[dict[str, int]]:
-    """The levels of the cluster's features, except those at level 0."""
+    """Return the cluster's finalized feature levels. Features at level 0 are omitted."""
     return {row.name: row.max_version_level for row in (yield from _versions()).finalized_features}
 
 
 def default_settings() -> Operation[dict[str, str | None]]:
-    """The dynamic defaults of all brokers. A hand-over keeps its marks among them."""
+    """Return the cluster-wide dynamic broker configs, in which a hand-over also stores its markers."""
     return {row.name: row.value for row in (yield from configs.describe_configs(configs.BROKER, [""]))[""]}
 
 
 def partitions_on(state: ClusterState, node_ids: Collection[int]) -> list[PartitionState]:
-    """Those with a replica on one of the nodes."""
+    """Return the partitions that have a replica on one of the nodes."""
     return [one for one in state.partitions if any(node_id in node_ids for node_id in one.replicas)]
 
 
@@ -110,7 +111,7 @@ def voter_ids(state: ClusterState) -> set[int]:
 
 
 class Remainder(NamedTuple):
-    """What the nodes that are marked as leaving still have."""
+    """The nodes that are marked as leaving, how many partitions they still host, and which of them are voters."""
 
     nodes: list[int]
     partitions: int
@@ -118,7 +119,7 @@ class Remainder(NamedTuple):
 
 
 def remainder(state: ClusterState) -> Operation[Remainder | None]:
-    """None without a hand-over, and for a user who may not read the brokers' settings."""
+    """Return what the leaving nodes still hold, or None if no hand-over is running or broker configs cannot be read."""
     try:
         old = features.leaving_ids((yield from default_settings()))
     except KafkaError:
@@ -127,7 +128,7 @@ def remainder(state: ClusterState) -> Operation[Remainder | None]:
 
 
 def nodes_text(node_ids: Iterable[int], software: Mapping[int, Software] | None = None) -> str:
-    """Such as "node 1" or "nodes 4, 5, 6 (Kafka 4.4)"."""
+    """Format node ids for a message, such as "node 1" or "nodes 4, 5, 6 (Kafka 4.4)"."""
     ids = sorted(node_ids)
     names = sorted({software[node_id].name for node_id in ids if node_id in software}) if software else []
     return f"node{'s' * (len(ids) != 1)} {', '.join(map(str, ids))}" + (f" ({', '.join(names)})" if names else "")

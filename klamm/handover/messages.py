@@ -1,4 +1,4 @@
-"""What a hand-over says before it begins, about the start of the new nodes, and at its end."""
+"""The text that a hand-over prints: the plan, how to start the new nodes, and the final summary."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def overview(plan: Plan, wishes: HandOverOptions, rate: int) -> Iterator[str]:
 
 
 def starting(plan: Plan, wishes: HandOverOptions) -> list[str]:
-    """How the nodes that are not in the cluster yet get started."""
+    """Return the lines that say how each node that has not joined yet is started."""
     present = {node.node_id for node in plan.state.nodes if not node.is_fenced and not node.is_silent}
     lines = []
     for node in (node for node in plan.nodes if node.node_id not in present):
@@ -66,7 +66,7 @@ def starting(plan: Plan, wishes: HandOverOptions) -> list[str]:
 
 
 def after_joining(plan: Plan, wishes: HandOverOptions, servers: str) -> list[str]:
-    """Return the lines that end the step `join`: the new addresses, and how to give up."""
+    """Return the lines printed after the `join` step: the new bootstrap servers, and how to abort."""
     lines = [f"  give clients bootstrap.servers={servers}; it works from now on"]
     if not features.leaving_ids(plan.defaults):
         undo = f"`klamm cluster hand-over --to {KLAMM if wishes.engine == KAFKA else KAFKA}`"
@@ -82,7 +82,7 @@ def addresses(plan: Plan) -> str:
 
 
 def ending(plan: Plan, wishes: HandOverOptions, servers: str) -> list[str]:
-    """`servers`: the addresses of the new brokers."""
+    """Return the final summary. `servers` has the addresses of the new brokers."""
     engine = ENGINE_NAMES[wishes.engine]
     lines = [f"{engine} has the whole cluster. Clients need bootstrap.servers={servers}"]
     if wishes.is_local and plan.nodes:

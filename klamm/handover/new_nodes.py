@@ -1,6 +1,6 @@
-"""The nodes that take a cluster over: how many, where, and with which settings.
+"""Chooses the nodes that take over a cluster: how many, where, and with which settings.
 
-`design` only reads. `folder.py` stores the result, and `local_nodes.py` runs it.
+`design` changes nothing. `folder.py` stores its result, and `local_nodes.py` starts the nodes.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ __all__ = [
 ]  # fmt: skip
 
 _FREE_PORTS: Final = range(10_000, 30_000)
-"""Below those that systems give to outgoing connections, which could take the port of a stopped node."""
+"""Below the ephemeral port range, where an outgoing connection could take the port of a stopped node."""
 _REPLICA_COUNTS: Final = {
     "default.replication.factor": 1,
     "offsets.topic.replication.factor": 3,
@@ -54,11 +54,11 @@ _REPLICA_COUNTS: Final = {
     "share.coordinator.state.topic.replication.factor": 3,
     "share.coordinator.state.topic.min.isr": 2,
 }
-"""With Kafka's defaults."""
+"""The settings that depend on the number of brokers, with Kafka's defaults."""
 
 
 def design(client: Client, state: ClusterState, old_ids: Collection[int], wishes: HandOverOptions) -> TargetCluster:
-    """The new nodes for the nodes `old_ids`. It has none if an obstacle leaves nothing to design."""
+    """Plan the nodes that replace `old_ids`. The result has no nodes if an obstacle prevents planning them."""
     result = TargetCluster(state.cluster_id)
     old = [node for node in state.nodes if node.node_id in old_ids]
     described = {}
@@ -100,7 +100,7 @@ def design(client: Client, state: ClusterState, old_ids: Collection[int], wishes
 def _nodes(
     placed: Mapping[int, Settings], hosts: Mapping[int, str], wishes: HandOverOptions, result: TargetCluster
 ) -> list[NewNode]:
-    """The nodes with their last settings. Raises ValueError."""
+    """Apply overrides and bootstrap servers to the settings, validate them and return the nodes. Raises ValueError."""
     for node_id in sorted({int(name.partition(":")[0]) for name in wishes.overrides if ":" in name} - placed.keys()):
         result.refuse(f"--override names node {node_id}, but the new nodes are {', '.join(map(str, placed))}")
     registries = {host: itertools.count(wishes.registry_port or 0) for host in hosts.values()}
@@ -126,7 +126,7 @@ def _nodes(
 
 
 def _client_listener(broker: NodeState, settings: Settings) -> str:
-    """The name of the listener at which the command has reached a broker."""
+    """Return the name of the listener through which this command reached the broker."""
     bound = addresses_in(settings.get(LISTENERS, ""))
     names = [name for name in bound if name not in split_list(settings[CONTROLLER_NAMES].upper())] or ["PLAINTEXT"]
     addresses = bound | addresses_in(settings.get(ADVERTISED, ""))
@@ -137,7 +137,7 @@ def _client_listener(broker: NodeState, settings: Settings) -> str:
 def _roles(
     brokers: int, controllers: int, has_separate: bool, first_id: int, wishes: HandOverOptions
 ) -> dict[int, list[str]]:
-    """The numbers are those of the old cluster."""
+    """Return the roles of each new node by node id. `brokers` and `controllers` are the old cluster's counts."""
     brokers = wishes.brokers or brokers
     separate = controllers * has_separate if wishes.controllers is None else wishes.controllers
     combined = 0 if separate else brokers if wishes.brokers else controllers
@@ -146,7 +146,7 @@ def _roles(
 
 
 def _hosts(broker: NodeState, count: int, wishes: HandOverOptions) -> list[str]:
-    """By default this machine, by the name that the old broker has if it runs here."""
+    """Return a host for each new node. The default is this machine, under the old broker's host name if it is local."""
     host = broker.address.rpartition(":")[0].strip("[]")
     hosts = wishes.hosts or [host if _is_here(host) else machine_name()]
     return list(itertools.islice(itertools.cycle(hosts), count))
@@ -174,12 +174,12 @@ def _place(
     wishes: HandOverOptions,
     result: TargetCluster,
 ) -> dict[int, Settings]:
-    """The settings of each node: those of an old broker, with its own id, addresses and directories."""
+    """Return each new node's settings: a copy of an old broker's, with its own id, listeners and log directories."""
     ports = {host: _ports(host, wishes, result) for host in hosts}
     local = _ports(next((host for host in hosts if _is_here(host)), ""), wishes, result)
     ports |= {host: local for host in hosts if _is_here(host)}
     nodes = list(zip(roles, hosts, itertools.cycle(models), strict=False))
-    # Brokers get consecutive ports for their clients.
+    # Allocate the client ports first, so that they are consecutive.
     first = {node_id: next(ports[host]) for node_id, host, _ in nodes}
     placed = {}
     for node_id, host, model in nodes:
@@ -189,7 +189,7 @@ def _place(
         names.sort(key=lambda name: name != result.client_listener)
         names += for_controllers if CONTROLLER in roles[node_id] else ()
         new = {name: Address(host, next(ports[host]) if index else first[node_id]) for index, name in enumerate(names)}
-        # A listener is as open as it was, except where --hosts asks for more.
+        # Keep loopback and wildcard bind addresses, unless --hosts needs the listener to be reachable from outside.
         moved = names if not all(map(_is_here, hosts)) else [result.client_listener] if wishes.hosts else []
         bound = {
             name: Address(old[name].host, port)
@@ -215,7 +215,10 @@ def _listed(addresses: Mapping[str, Address]) -> str:
 
 
 def _ports(host: str, wishes: HandOverOptions, result: TargetCluster) -> Iterator[int]:
-    """The ports for one machine. Free ones depend on the folder, so a dry run shows those of the real one."""
+    """Yield the ports for one machine.
+
+    The search for free ports starts at a hash of the directory, so a dry run shows the same ports as the real run.
+    """
     is_here = _is_here(host)
     if wishes.is_local and not is_here:
         result.refuse(f"--start starts nodes on this machine, and {host} is not one of its addresses")
@@ -225,13 +228,13 @@ def _ports(host: str, wishes: HandOverOptions, result: TargetCluster) -> Iterato
     is_checked = is_here
     for port in itertools.count(wishes.port or DEFAULT_PORT):
         if is_checked and not (port <= PORT_MAX and is_free(host, port)):
-            is_checked = False  # one obstacle is enough
+            is_checked = False  # report only the first occupied port
             result.refuse(f"port {port} of {host} is not free: choose another --port")
         yield min(port, PORT_MAX)
 
 
 def _describe_replicas(placed: Mapping[int, Settings], wishes: HandOverOptions, result: TargetCluster) -> None:
-    """Lower the numbers of replicas that the new brokers cannot have, and name those that use too few of them."""
+    """Fit the replication settings to the number of new brokers, and add a note about replication factors left at 1."""
     brokers = sum(BROKER in settings["process.roles"] for settings in placed.values())
     lowered, single = set(), set()
     for name, default in _REPLICA_COUNTS.items():
@@ -254,7 +257,10 @@ def _describe_replicas(placed: Mapping[int, Settings], wishes: HandOverOptions, 
 
 
 def _validate(node_id: int, settings: Settings, wishes: HandOverOptions, result: TargetCluster) -> None:
-    """klamm checks settings as Kafka does. Only Kafka can have plugins, with their classes and settings."""
+    """Add an obstacle if the node would not start with these settings.
+
+    klamm's validation matches Kafka's, except that plugin classes and their settings are only allowed for Kafka nodes.
+    """
     checked = {name: text for name, text in settings.items() if not name.startswith("config.providers")}
     try:
         BrokerConfig.load(overrides=checked)

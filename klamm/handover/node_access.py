@@ -1,6 +1,6 @@
-"""What new nodes need to be let in, and to let the same clients in: secrets, and the settings of the authorizer.
+"""Finds the secrets and authorizer settings that new nodes need to join the cluster and accept the same clients.
 
-Brokers list these without their values, so the values come from this machine and from the user.
+DescribeConfigs hides the values of these settings, so they come from local files or from the user.
 """
 
 from __future__ import annotations
@@ -32,7 +32,10 @@ _TIMEOUT_S: Final = 5.0
 def hidden_values(
     names: Sequence[str], shown: Mapping[str, str], wishes: HandOverOptions, design: TargetCluster
 ) -> dict[str, str]:
-    """The values of the hidden settings `names`. A missing one is an obstacle. `shown`: the broker's other settings."""
+    """Return the values of the hidden settings `names`, and add an obstacle if one cannot be found.
+
+    `shown` has the broker's other settings.
+    """
     log_dirs = split_list(shown.get("log.dirs", ""))
     known = earlier_settings(log_dirs[0], design.cluster_id) if log_dirs else {}
     known |= {**wishes.old_settings, **wishes.overrides}
@@ -52,7 +55,7 @@ def hidden_values(
 
 
 def _accepted_secret(wishes: HandOverOptions, design: TargetCluster) -> str:
-    """The password of `klamm-node` that a controller accepts; "" if none is known."""
+    """Return a locally known password of the user `klamm-node` that an old controller accepts, or ""."""
     for secret in filter(None, (wishes.node_secret, *map(stored_secret, wishes.secure_dirs))):
         for address in design.old_controllers:
             try:
@@ -67,7 +70,7 @@ def _accepted_secret(wishes: HandOverOptions, design: TargetCluster) -> str:
 
 
 def _of_preset(shown: Mapping[str, str], needs_super_users: bool, design: TargetCluster) -> dict[str, str]:
-    """The hidden settings of `--secure`; none if the listeners are not those of a preset."""
+    """Reconstruct the hidden settings of `klamm start --secure`. Returns {} if the listeners do not match a preset."""
     if shown.get("inter.broker.listener.name") != INTERNAL:
         return {}
     protocol, mechanism = next(iter(addresses_in(shown[LISTENERS]))), shown.get("sasl.enabled.mechanisms", "")
@@ -84,13 +87,16 @@ def _of_preset(shown: Mapping[str, str], needs_super_users: bool, design: Target
 
 
 def admit_nodes(settings: dict[str, str]) -> None:
-    """Make `klamm-node` a super user where nodes log in as that, like `klamm start`."""
+    """Make `klamm-node` a super user if the nodes log in as that user, as `klamm start` does."""
     if settings.get(CLASS_NAME) and f'username="{NODE_USER}"' in settings.get(_LOGIN, ""):
         settings[SUPER_USERS] = ";".join(dict.fromkeys([*_super_users(settings), NODE_PRINCIPAL]))
 
 
 def name_handlers(settings: dict[str, str]) -> None:
-    """klamm reads the class that checks tokens under any name. Kafka would ignore it, and accept unsigned tokens."""
+    """Set each SASL server callback handler under its full name, with the listener and mechanism prefix.
+
+    klamm also accepts the shorter names, but Kafka would ignore them and accept unsigned tokens.
+    """
     for name in addresses_in(settings[LISTENERS]):
         for each in ListenerSettings(settings, name, _protocol(settings, name)).with_mechanisms()[1:]:
             if handler := settings.get(each.name(SERVER_HANDLER)):
@@ -98,7 +104,7 @@ def name_handlers(settings: dict[str, str]) -> None:
 
 
 def check_access(client: Client, settings: Mapping[str, str], wishes: HandOverOptions, design: TargetCluster) -> None:
-    """Add an obstacle if the old nodes, which have these settings, would not let a node in."""
+    """Add an obstacle if the old nodes, which have these settings, would not let a new node join."""
     name = split_list(settings[CONTROLLER_NAMES].upper())[0]
     own = addresses_in(settings.get(LISTENERS, "")).get(name)
     is_added = own is not None and not own.port
@@ -126,7 +132,10 @@ def check_access(client: Client, settings: Mapping[str, str], wishes: HandOverOp
 
 
 def check_quorum(controllers: Sequence[Mapping[str, str]], design: TargetCluster) -> None:
-    """Controllers serve only super users until they have the ACLs, for which they must first elect a leader."""
+    """Add an obstacle if the new controllers would not be super users to each other.
+
+    Controllers serve only super users until they have loaded the ACLs, and they must elect a leader before they can.
+    """
     for settings in controllers if len(controllers) > 1 and not design.obstacles else ():
         if not settings.get(CLASS_NAME):
             continue

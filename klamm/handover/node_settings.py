@@ -1,4 +1,4 @@
-"""The settings that the new nodes take over: what is in effect on the old brokers, as far as the new engine has it."""
+"""Derives the new nodes' settings from the old brokers' effective configs, leaving out what the new engine lacks."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ PLACE: Final = frozenset({
     "metadata.log.dir", "cordoned.log.dirs", "controller.quorum.voters", "controller.quorum.bootstrap.servers",
     AUTO_JOIN,
 })  # fmt: skip
-"""They say who and where a node is, so no other node can take them over."""
+"""Settings for a node's identity and location, which a new node must not inherit."""
 INTERNAL_TOPICS: Final = {
     "__consumer_offsets": "offsets.topic.num.partitions",
     "__transaction_state": "transaction.state.log.num.partitions",
@@ -42,7 +42,7 @@ _MUST_AGREE: Final = re.compile(
     r"log\.retention\.(ms|minutes|hours|bytes)|log\.cleanup\.policy|offsets\.retention\.minutes|authorizer\.class\.name"
     r"|(.*\.)?ssl\.client\.auth|.*\.num\.partitions"
 )
-"""A partition that moves to a broker with another value would lose records or protection."""
+"""Settings that must be equal on all brokers. Otherwise a moved partition could lose records or access control."""
 _DELAY: Final = "group.initial.rebalance.delay.ms"
 _STATIC_SOURCE: Final = 4
 
@@ -53,14 +53,17 @@ def inherited(
     wishes: HandOverOptions,
     design: TargetCluster,
 ) -> dict[int, Settings]:
-    """Old broker -> its settings for a new node, with those of PLACE as they are. `described` has the synonyms."""
+    """Return the settings that a new node inherits from each old broker, by broker id.
+
+    `described` has the DescribeConfigs results, with synonyms. The settings in `PLACE` are returned unchanged.
+    """
     counts = Counter(partition.topic for partition in state.partitions)
-    # The coordinator of a group is computed from the setting, so it must match the topic.
+    # Coordinators are chosen by the configured partition count, so the setting must match the existing topic.
     actual = {name: str(counts[topic]) for topic, name in INTERNAL_TOPICS.items() if topic in counts}
     result = {}
     for node_id, entries in described.items():
         own = _own(node_id, entries, wishes, design)
-        # klamm does not start with these, so they are plugins that protect a node of Kafka.
+        # Keep the settings that klamm refuses to start with: they configure security plugins of a Kafka node.
         needed = {each.name for each in refusals({name: text or "" for name, text in own.items()})}
         own = {name: text for name, text in own.items() if name in needed or _is_wanted(name, text, wishes, design)}
         shown = {name: text for name, text in own.items() if text is not None}
@@ -81,7 +84,10 @@ def inherited(
 def _own(
     node_id: int, entries: Sequence[configs.Setting], wishes: HandOverOptions, design: TargetCluster
 ) -> dict[str, str | None]:
-    """What a broker has for itself; None if the value is hidden. Dynamic defaults are in the metadata, and stay."""
+    """Return a broker's static and per-broker dynamic configs, with None for hidden values.
+
+    Cluster-wide dynamic defaults are left out, because they stay in the metadata log.
+    """
     own: dict[str, str | None] = {}
     for entry in entries:
         layers = {each.source: each.value for each in reversed(entry.synonyms) if each.name == entry.name}
@@ -101,12 +107,13 @@ def _own(
             own[entry.name] = layers[_STATIC_SOURCE]
         elif key is not None and not isinstance(key.default, Required) and entry.name not in PLACE:
             default = layers.get(configs.DEFAULT_SOURCE)
-            if default and default != render(key.default, key.type):  # that of an older release of Kafka
+            if default and default != render(key.default, key.type):  # an older Kafka release's default
                 own[entry.name] = default
     return own
 
 
 def _is_wanted(name: str, text: str | None, wishes: HandOverOptions, design: TargetCluster) -> bool:
+    """Return whether the new nodes inherit this setting. If not, add a note with the reason."""
     if name in PLACE:
         return True
     key, reason = prefixed_key(name), ""
@@ -133,7 +140,7 @@ def _names_plugin(name: str, text: str) -> bool:
 
 
 def _with_absolute_paths(settings: Settings, wishes: HandOverOptions, design: TargetCluster) -> Settings:
-    """A new node has another working directory, and may be on another machine."""
+    """Make key store and JAAS paths absolute, and check that the files exist if the new nodes run on this machine."""
     result = dict(settings)
     for name, path in settings.items():
         if (
@@ -154,6 +161,7 @@ def _with_absolute_paths(settings: Settings, wishes: HandOverOptions, design: Ta
 
 
 def _compare(settings: Mapping[int, Settings], wishes: HandOverOptions, design: TargetCluster) -> None:
+    """Add a note or an obstacle for each setting that differs between the old brokers."""
     for name in sorted({name for each in settings.values() for name in each} - PLACE - wishes.overrides.keys()):
         values = {node_id: each.get(name, "the default") for node_id, each in settings.items()}
         if len(set(values.values())) > 1:

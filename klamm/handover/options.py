@@ -1,4 +1,4 @@
-"""What the user asks of the new nodes, and what they are."""
+"""Data classes for a hand-over: the user's options, and the planned nodes."""
 
 from __future__ import annotations
 
@@ -18,28 +18,28 @@ KLAMM: Final = "klamm"
 class HandOverOptions:
     engine: str
     directory: Path
-    """Absolute."""
+    """The absolute path of the hand-over directory (`--dir`)."""
     is_local: bool = False
-    """Whether the command starts the nodes."""
+    """Whether the command starts the nodes itself (`--start`)."""
     release: str | None = None
-    """That of Kafka, if it is known."""
+    """The Kafka release of the new nodes, if known."""
     installation: Installation | None = None
-    """None: `release` from the cache."""
+    """The Kafka installation to run, or None to take `release` from the cache."""
     brokers: int | None = None
     controllers: int | None = None
-    """Separate ones; 0: the brokers have both roles. None, here and for `brokers`: as many as the old cluster has."""
+    """The number of dedicated controllers, or 0 for combined nodes. None (also for `brokers`) keeps the old number."""
     replication_factor: int | None = None
     hosts: Sequence[str] = ()
     port: int | None = None
     overrides: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """A name with `ID:` before it is for that node alone."""
+    """The `--override` settings. A name with the prefix `ID:` applies only to that node."""
     old_settings: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """The file of an old node, for the values that brokers hide."""
+    """An old node's `server.properties`, for the values that DescribeConfigs hides."""
     secure_dirs: Sequence[Path] = ()
-    """Where the folder of `--secure` may be."""
+    """The directories to search for the files of `klamm start --secure`."""
     node_secret: str = field(default="", repr=False)
     registry_port: int | None = None
-    """That of the first broker on each machine."""
+    """The Schema Registry port of the first broker on each machine."""
 
     def overrides_of(self, node_id: int) -> dict[str, str]:
         prefix = f"{node_id}:"
@@ -52,9 +52,9 @@ class NewNode:
     node_id: int
     roles: list[str]
     address: str
-    """For clients; "" for a separate controller."""
+    """The address for clients, or "" for a dedicated controller."""
     controller_listener: tuple[str, str, int] | None
-    """Name, host and port."""
+    """The controller listener's name, host and port."""
     config: Path
     log_dirs: list[Path]
     settings: Mapping[str, str] = field(repr=False)
@@ -63,6 +63,8 @@ class NewNode:
 
 @dataclass
 class TargetCluster:
+    """The planned new nodes, with notes for the user and the obstacles that prevent the hand-over."""
+
     cluster_id: str
     nodes: list[NewNode] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
@@ -70,7 +72,7 @@ class TargetCluster:
     client_listener: str = ""
     """The name of the listener that the command uses."""
     old_controllers: list[str] = field(default_factory=list)
-    """Their addresses."""
+    """The addresses of the old controllers."""
 
     def note(self, sentence: str) -> None:
         if sentence not in self.notes:

@@ -11,13 +11,14 @@ from klamm.kproto.request import TopicPartition
 def place(
     assigned: Mapping[TopicPartition, Sequence[int]], racks: Mapping[int, str | None], replication_factor: int | None
 ) -> dict[TopicPartition, list[int]]:
-    """New replicas for the partitions that have some outside `racks`, which has the brokers that stay.
+    """Return new replica lists for the partitions that have a replica on a leaving broker.
 
-    Replicas on these brokers stay where they are. A partition spreads over the racks first, and then a topic over the
-    brokers, with its replicas and with its leaders. Without a `replication_factor` it keeps its number of replicas.
+    `racks` maps each staying broker to its rack. Replicas on these brokers do not move. The others are chosen to spread
+    each partition over the racks first, and then to balance each topic's replicas and leaders over the brokers. If
+    `replication_factor` is None, each partition keeps its number of replicas.
     """
     replicas, leaders = Counter[object](), Counter[object]()
-    """By broker, and by topic and broker."""
+    """Both counters have broker ids and (topic, broker id) pairs as keys."""
 
     def count(topic: str, chosen: Sequence[int]) -> None:
         replicas.update([*chosen, *((topic, node_id) for node_id in chosen)])

@@ -1,4 +1,4 @@
-"""What a hand-over is going to do. Making the plan only reads the cluster, and the folder of an earlier run."""
+"""Plans a hand-over. Planning changes nothing: it reads the cluster and the directory of an earlier run."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ _PROBE_TIMEOUT_S: Final = 10.0
 
 
 class Moves(NamedTuple):
-    """The replicas of partitions."""
+    """The current and planned replica assignments."""
 
     assigned: Mapping[TopicPartition, list[int]] = {}
-    """Of all; for one that is moving, those that it will have."""
+    """The replicas of every partition. For a partition that is being reassigned, these are the target replicas."""
     targets: Mapping[TopicPartition, list[int]] = {}
-    """The new ones of those that have still to move."""
+    """The target replicas of the partitions that have not finished moving."""
     moving: Collection[TopicPartition] = ()
-    """Those that are on their way to their targets."""
+    """The partitions whose reassignment is in progress."""
 
 
 @dataclass
@@ -44,20 +44,20 @@ class Plan:
     software: Mapping[int, Software]
     levels: Mapping[str, int]
     defaults: Mapping[str, str | None]
-    """The dynamic defaults of all brokers."""
+    """The cluster-wide dynamic broker configs."""
     design: TargetCluster
-    """Its notes and obstacles are those of the whole plan. It has nodes only if their files are still to be written."""
+    """Holds the whole plan's notes and obstacles. It only has nodes if their files have not been written yet."""
     old: set[int] = field(default_factory=set)
     unknown: set[int] = field(default_factory=set)
     """Nodes that do not respond, so they may be old or new."""
     nodes: list[NewNode] = field(default_factory=list)
     """The new nodes that have files."""
     racks: dict[int, str | None] = field(default_factory=dict)
-    """Of the brokers that stay."""
+    """The rack of each staying broker."""
     controllers: dict[int, Listener | None] = field(default_factory=dict)
-    """Those that stay. One that votes already needs no listener."""
+    """The listener of each staying controller. It can be None for one that is already a voter."""
     sizes: dict[int, dict[TopicPartition, int]] = field(default_factory=dict)
-    """The bytes of the replicas on each broker that runs."""
+    """The size in bytes of each replica, by running broker."""
     moves: Moves = field(default_factory=Moves)
     is_resumed: bool = False
 
@@ -67,7 +67,7 @@ class Plan:
 
     @property
     def strangers(self) -> set[int]:
-        """The nodes that are neither Kafka nor a klamm that can take part."""
+        """The nodes that run neither Kafka nor a klamm version that supports hand-overs."""
         return {node_id for node_id, one in self.software.items() if one.engine == members.OTHER}
 
     @property
@@ -78,7 +78,10 @@ class Plan:
 
 
 def make_plan(client: Client, wishes: HandOverOptions) -> Plan:
-    """Raises KafkaError; ValueError and OSError for the folder."""
+    """Inspect the cluster and decide which nodes leave, which stay and which partitions move.
+
+    Raises KafkaError, or ValueError or OSError if the hand-over directory is unusable.
+    """
     state = client.run(describe_cluster())
     software = members.software_of(client, state, _PROBE_TIMEOUT_S)
     levels, defaults = client.run(members.feature_levels()), client.run(members.default_settings())
@@ -93,7 +96,7 @@ def make_plan(client: Client, wishes: HandOverOptions) -> Plan:
         )
     staying = written | {node_id for node_id, one in software.items() if one.engine == wishes.engine}
     marked = features.leaving_ids(defaults)
-    if not marked.isdisjoint(staying):  # the marks of a hand-over in the other direction, which this one undoes
+    if not marked.isdisjoint(staying):  # marked by a hand-over in the other direction, which this one undoes
         marked = set()
     plan.old, plan.is_resumed = marked | (software.keys() - staying), bool(marked or written)
     if staying and staying.isdisjoint(joining := cordons.joining_ids(defaults)):
@@ -120,7 +123,7 @@ def make_plan(client: Client, wishes: HandOverOptions) -> Plan:
 
 
 def _add_members(plan: Plan, node_ids: Collection[int]) -> Operation[None]:
-    """Nodes of the new engine that this command has not made."""
+    """Add nodes to the plan that already run the new engine but were not created by this command."""
     voters = members.voter_ids(plan.state)
     for node in (node for node in plan.state.nodes if node.node_id in node_ids):
         if BROKER in node.roles:
@@ -138,7 +141,7 @@ def _add_members(plan: Plan, node_ids: Collection[int]) -> Operation[None]:
 
 
 def settings_of(broker_id: int) -> Operation[dict[str, str]]:
-    """Those in effect; "" for one that is hidden or has no value."""
+    """Return the broker's effective configs, with "" for hidden and null values."""
     described = yield from configs.describe_configs(configs.BROKER, [str(broker_id)])
     return {row.name: row.value or "" for row in described[str(broker_id)]}
 
@@ -162,7 +165,7 @@ def next_moves(
 def bytes_to_copy(
     targets: Mapping[TopicPartition, Collection[int]], sizes: Mapping[int, Mapping[TopicPartition, int]]
 ) -> dict[int, int]:
-    """New broker -> what it lacks of its partitions."""
+    """Return how many bytes each new broker still has to copy."""
     lacking: dict[int, int] = {}
     for partition, node_ids in targets.items():
         whole = max((each.get(partition, 0) for each in sizes.values()), default=0)

@@ -1,4 +1,4 @@
-"""What is in the way of a hand-over. Each check yields sentences with the cause and the remedy."""
+"""Checks the preconditions of a hand-over. Each failed check yields an "obstacle": a message with cause and remedy."""
 
 from __future__ import annotations
 
@@ -33,16 +33,16 @@ _KEEPING_DATA: Final = (
     "authorizer.class.name", "log.cleanup.policy", "log.retention.bytes", "log.retention.hours",
     "log.retention.minutes", "log.retention.ms", "offsets.retention.minutes",
 )  # fmt: skip
-"""With other values than the old brokers have, a new one deletes records or serves strangers."""
+"""If a new broker differs from the old ones in these settings, it may delete records or serve unauthorized clients."""
 _MIN_IN_SYNC, _TIERED = "min.insync.replicas", "remote.storage.enable"
 _FIRST_RELEASE: Final = "4.1"
 _PREVIEWS: Final = {features.SHARE_VERSION: 1}
-"""Levels that Kafka 4.1 supports, although its new clusters do not have them."""
+"""Feature levels that Kafka 4.1 supports but does not enable in new clusters."""
 _NAMES_MAX: Final = 3
 
 
 def before_start(client: Client, plan: Plan, wishes: HandOverOptions, *, is_throttled: bool) -> list[str]:
-    """All that shows without the new nodes. Raises KafkaError."""
+    """Return the obstacles that can be detected before the new nodes run. Raises KafkaError."""
     if plan.strangers:
         return [
             f"cannot hand over with {nodes_text(plan.strangers, plan.software)}: each node must be Kafka, or klamm 0.2 "
@@ -85,7 +85,7 @@ def _feature_levels(plan: Plan, wishes: HandOverOptions) -> Iterator[str]:
     try:
         highest = features.default_levels(features.metadata_version_of(wishes.release))
     except ValueError:
-        return  # a release after those that klamm knows; it supports their levels
+        return  # a release newer than klamm knows, which supports all known levels
     if highest[features.METADATA_VERSION] < features.metadata_version_of(_FIRST_RELEASE):
         yield f"a hand-over needs Kafka {_FIRST_RELEASE} or newer, not {wishes.release}"
     elif level > highest[features.METADATA_VERSION]:
@@ -113,7 +113,10 @@ def _old_nodes(
 
 
 def _hidden_topics(plan: Plan) -> Operation[list[str]]:
-    """A list of all topics has only those that the user may describe. Asked by name, a broker says why."""
+    """Return an obstacle if the old nodes store topics that the user may not describe.
+
+    Metadata for all topics silently omits these. Only a request by name returns the authorization error.
+    """
     stored = {topic for node_id in plan.old for topic, _ in plan.sizes.get(node_id, ())}
     others = sorted(stored.difference(one.topic for one in plan.state.partitions))
     described = (yield FindLeaders(others)).values()
@@ -127,7 +130,7 @@ def _hidden_topics(plan: Plan) -> Operation[list[str]]:
 
 def _replicas(plan: Plan, wishes: HandOverOptions, settings: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
     if not plan.staying:
-        return  # the design has named the cause
+        return  # `new_nodes.design` has already reported the cause
     if not plan.controllers or not plan.racks:
         role = "broker" if plan.controllers else "controller"
         yield f"there is no {role} among the new {nodes_text(plan.staying)}: start one, with process.roles={role}"
@@ -148,7 +151,10 @@ def _replicas(plan: Plan, wishes: HandOverOptions, settings: Mapping[str, Mappin
 
 
 def _local_disks(plan: Plan, wishes: HandOverOptions) -> Iterator[str]:
-    """The old nodes delete a partition only when it has moved, so their space does not count."""
+    """Yield an obstacle for each local disk that is too small for the new nodes.
+
+    The old nodes delete a partition only after it has moved, so the space that they use is not counted as free.
+    """
     lacking, disks = bytes_to_copy(plan.moves.targets, plan.sizes), dict[int, tuple[str, list[int]]]()
     for node in plan.nodes:
         if (
@@ -171,7 +177,7 @@ def _space(node_ids: list[int], lacking: Mapping[int, int], usable: int, place: 
 
 
 def _others_work(plan: Plan, settings: Mapping[int, Mapping[str, str]], is_throttled: bool) -> Operation[list[str]]:
-    """Reassignments and throttles that somebody else has begun."""
+    """Return obstacles for reassignments and throttles that this hand-over did not start."""
     obstacles = []
     is_undoing = bool(features.leaving_ids(plan.defaults))
     if not is_undoing and (moving := (yield from topics.reassignment_targets())):
@@ -188,7 +194,7 @@ def _others_work(plan: Plan, settings: Mapping[int, Mapping[str, str]], is_throt
 
 
 def after_joining(plan: Plan, state: ClusterState, lacking: Mapping[int, int]) -> Operation[list[str]]:
-    """What only the running new brokers show. They may have been started with other files than the command's."""
+    """Return the obstacles in the running new brokers, which may not use the config files that this command wrote."""
     obstacles: list[str] = []
     model = next((node_id for node_id in members.serving_brokers(state) if node_id in plan.old), None)
     old = {} if model is None else (yield from settings_of(model))
@@ -212,7 +218,7 @@ def after_joining(plan: Plan, state: ClusterState, lacking: Mapping[int, int]) -
         response: Any = yield Send(node.node_id, DescribeLogDirsRequest(topics=[]))
         check(response)
         volumes = {row.total_bytes: row.usable_bytes for row in response.results if row.usable_bytes >= 0}
-        if volumes:  # those of one size on one host are taken for the same
+        if volumes:  # volumes of equal size on one host are assumed to be the same disk
             disk = node.address.rpartition(":")[0], sum(volumes)
             disks.setdefault(disk, (sum(volumes.values()), []))[1].append(node.node_id)
     for (host, _), (usable, node_ids) in disks.items():

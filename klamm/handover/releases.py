@@ -1,4 +1,6 @@
-"""The broker settings that Kafka has got since 4.1. `compat/clusters/hand_over/test_releases.py` checks the table."""
+"""The broker settings that were added after Kafka 4.1. `compat/clusters/hand_over/test_releases.py` checks
+the table.
+"""
 
 from __future__ import annotations
 
@@ -33,9 +35,9 @@ _ADDED: Final = {
 }
 _SINCE: Final = {name: release for release, names in _ADDED.items() for name in names.split()}
 _ADAPTIVE: Final = ("group.coordinator.append.linger.ms", "share.coordinator.append.linger.ms")
-"""Kafka 4.1 refuses -1 for them."""
+"""Kafka 4.1 has these settings, but rejects the value -1."""
 
 
 def first_release(name: str, text: str | None) -> str | None:
-    """The release that a setting with this value needs; None if 4.1 has it."""
+    """Return the first Kafka release that accepts this setting and value, or None if 4.1 already does."""
     return "4.2" if name in _ADAPTIVE and (text or "").strip() == "-1" else _SINCE.get(name)

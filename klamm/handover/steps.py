@@ -1,6 +1,6 @@
-"""The steps of a hand-over. Each looks at the cluster, does what is next, and raises `Waiting` until nothing is left.
+"""The steps of a hand-over. Each inspects the cluster, takes the next action and raises `Waiting` until it is complete.
 
-No step relies on what an earlier one remembers, so the command can end anywhere and run again.
+No step relies on state in memory from an earlier step, so the command can be interrupted anywhere and run again.
 """
 
 from __future__ import annotations
@@ -32,19 +32,19 @@ R = TypeVar("R")
 JOIN, REPLICAS, CONTROLLERS, LEAVE = "join", "replicas", "controllers", "leave"
 STEPS: Final = (JOIN, REPLICAS, CONTROLLERS, LEAVE)
 MOVING_MAX: Final = 500
-"""Partitions that move at the same time."""
+"""The maximum number of concurrent partition reassignments."""
 _PAUSE_FIRST_S, _PAUSE_MAX_S = 0.05, 0.5
 _GONE_S: Final = 2.0
-"""A node that runs fetches the metadata log twice a second."""
+"""A node that has not fetched the metadata log for this long is considered down. Running nodes fetch twice a second."""
 _RATE_WINDOW_S: Final = 30.0
 _PASSING: Final = frozenset({errors.BROKER_NOT_AVAILABLE, errors.UNKNOWN_SERVER_ERROR})
-"""Errors of a cluster in motion, besides the retriable ones."""
+"""Errors that occur while nodes join or leave, and are retried in addition to Kafka's retriable ones."""
 _OVERTAKEN: Final = frozenset({errors.UNKNOWN_TOPIC_OR_PARTITION, errors.INVALID_REPLICATION_FACTOR})
-"""Refusals of a reassignment whose partition has changed since the broker described it."""
+"""Errors from reassigning a partition that has changed since the broker described it."""
 
 
 class Waiting(Exception):
-    """A step is not complete. `left` measures its remaining work; `facts` are for programs."""
+    """Raised while a step is incomplete. `left` measures the remaining work, and `facts` go into the JSON output."""
 
     def __init__(self, reason: str, left: float = float("inf"), *, is_progress: bool = False, **facts: Any) -> None:
         super().__init__(reason)
@@ -52,7 +52,7 @@ class Waiting(Exception):
 
 
 class Stopped(Exception):
-    """The hand-over cannot go on by itself. It can run again when the `reasons` are gone."""
+    """Raised when the hand-over cannot continue. It can be run again once the `reasons` are fixed."""
 
     def __init__(self, *reasons: str) -> None:
         super().__init__("; ".join(reasons))
@@ -60,10 +60,11 @@ class Stopped(Exception):
 
 
 class HandOver:
-    """Call `check`, and then `run` with each of STEPS. Both raise Stopped, KafkaError, ValueError and OSError.
+    """Carries out a hand-over. Call `check`, and then `run` with each of `STEPS`.
 
-    `connect(addresses)` makes a client. `on_waiting` is called with each delay. `rate`: the throttle in bytes a second,
-    or 0. `timeout_s`: how long a step may make no progress.
+    Both raise Stopped, KafkaError, ValueError or OSError. `connect(addresses)` creates a client, and `on_waiting` is
+    called before each retry. `rate` is the replication throttle in bytes per second, or 0 for none. `timeout_s` is how
+    long a step may go without progress.
     """
 
     plan: Plan
@@ -91,7 +92,7 @@ class HandOver:
         self._heard_s: dict[int, float] = {}
         self._samples: deque[tuple[float, int]] = deque()
         self.addresses: list[str] = []
-        """Those of the brokers that stay, once they have joined."""
+        """The addresses of the staying brokers, set once they have joined."""
 
     def close(self) -> None:
         if self._client is not None:
@@ -106,7 +107,7 @@ class HandOver:
         return self._client
 
     def check(self, *, is_dry: bool) -> list[str]:
-        """Make the plan, and return the obstacles. A hand-over that has begun waits for nodes that are down."""
+        """Make the plan and return its obstacles. A resumed hand-over waits for nodes that are down."""
 
         def attempt() -> list[str]:
             try:
@@ -140,13 +141,13 @@ class HandOver:
         state = self._repeat(self._admit_members)
         self.addresses = [node.address for node in state.nodes if node.node_id in self.plan.racks]
         self.close()
-        self._servers = self.addresses  # an old broker may end, or fall behind with the metadata
+        self._servers = self.addresses  # an old broker may exit, or have stale metadata
         if reasons := self._repeat(self._check_members):
             raise Stopped(*reasons)
 
     @property
     def _is_reversible(self) -> bool:
-        """Whether no run has begun to move partitions, so that the user may still give up."""
+        """Whether no run has started moving partitions yet, so that the user can still abort."""
         return not features.leaving_ids(self.plan.defaults)
 
     def _admit_members(self, state: ClusterState) -> ClusterState:
@@ -156,7 +157,7 @@ class HandOver:
         return self._await_members(state)
 
     def _set_cordons(self, node_ids: Collection[int], *, is_on: bool) -> None:
-        """Raises Waiting until the controller knows of the change."""
+        """Set or remove the brokers' cordons. Raises Waiting until the controller sees the change."""
         if not cordons.are_supported(self.plan.levels):
             return
         for node_id in node_ids:
@@ -187,7 +188,7 @@ class HandOver:
     # -- replicas
 
     def _replicas(self) -> None:
-        # Before the marks change: they show that the cordons of an undone hand-over are not the user's.
+        # Remove the cordons before changing the markers, which identify the cordons left by an undone hand-over.
         self._until(lambda: self._set_cordons(self.plan.own_cordons, is_on=False))
         self._until(lambda: self._mark(self.plan.old))
         joining = cordons.joining_ids(self.plan.defaults) | {node.node_id for node in self.plan.nodes}
@@ -200,7 +201,9 @@ class HandOver:
         self._repeat(self._remove_throttle)
 
     def _mark(self, leaving: Collection[int]) -> None:
-        """From now on the cluster itself says which nodes are the old ones, also while they are down."""
+        """Record the leaving nodes in the cluster-wide configs, so that a later run knows them even if they
+        are down.
+        """
         others = (self.plan.old | features.leaving_ids(self.plan.defaults)).difference(leaving)
         changes = {**dict.fromkeys(others), **dict.fromkeys(leaving, "true")}
         settings = [(features.leaving_setting(node_id), value) for node_id, value in changes.items()]
@@ -212,12 +215,12 @@ class HandOver:
             self._throttled.clear()
 
     def _move(self, state: ClusterState, *, is_throttled: bool = False) -> None:
-        """Raises Waiting while an old node has a replica."""
+        """Start the next batch of reassignments. Raises Waiting while an old node has a replica."""
         if not (left := partitions_on(state, self.plan.old)):
             return
         factor = self._wishes.replication_factor
         _, targets, moving = self.client.run(next_moves(state, self.plan.racks, factor))
-        # The describing broker may not know yet that a partition has arrived. It must not get another target then.
+        # Stale metadata may not show that a partition has arrived. Keep its target, so that it is not moved again.
         targets = self._targets = {
             key: ids if key in moving else self._targets.get(key, ids) for key, ids in targets.items()
         }
@@ -238,10 +241,11 @@ class HandOver:
         raise self._progress(len(left), sum(bytes_to_copy(targets, self.client.run(replica_sizes(state))).values()))
 
     def _due(self, left: Collection[TopicPartition]) -> Collection[TopicPartition]:
-        """klamm coordinates the transactions for as long as it can: they go to Kafka last, and come back first.
+        """Return the partitions that may move now. `__transaction_state` moves to Kafka last, and back to klamm first.
 
-        Kafka's coordinator drops the marker for a partition without a leader, which the death of an old node with the
-        only replica would cause. The transaction would stay open there for good.
+        This keeps klamm as the transaction coordinator for as long as possible. Kafka's coordinator drops the marker
+        for a leaderless partition, so if an old node with the only replica died, the transaction would stay open there
+        forever.
         """
         early = [key for key in left if (key[0] == TRANSACTION_STATE_TOPIC) != (self._wishes.engine == KAFKA)]
         return early if any(key in self.plan.moves.targets for key in early) else left
@@ -266,7 +270,10 @@ class HandOver:
         self._repeat(self._change_voter)
 
     def _change_voter(self, state: ClusterState) -> None:
-        """The quorum changes by one voter at a time: first all new ones join, and its leader is the last to go."""
+        """Add or remove one voter. Raises Waiting until the quorum has only new voters.
+
+        All new voters are added before an old one is removed, and the quorum leader is removed last.
+        """
         voters, fetching = {row.node_id: row for row in state.quorum.voters}, _fetching(state)
         joining, leaving = sorted(self.plan.controllers.keys() - voters.keys()), self.plan.old & voters.keys()
         if not (left := len(joining) + len(leaving)):
@@ -280,7 +287,8 @@ class HandOver:
             down |= after - fetching.keys()
             raise Waiting(f"waiting for {nodes_text(down)}: the quorum needs it", left, nodes=sorted(down))
         if not joining:
-            # A former leader may still list a removed voter, so only a second successful removal shows that it is back.
+            # A former leader may still list a removed voter, so only a second successful removal proves that it
+            # rejoined.
             was_voter = self.client.run(
                 membership.remove_voter(state.cluster_id, node_id, voters[node_id].directory_id)
             )
@@ -306,7 +314,7 @@ class HandOver:
         self.client.run(membership.unregister_controller(node_id))
 
     def _let_go(self, state: ClusterState) -> None:
-        """Raises Waiting until the old nodes are empty, have ended, and are unregistered."""
+        """Unregister the old brokers once they are empty. Raises Waiting until all old nodes have exited."""
         old = self.plan.old
         serving = old.intersection(serving_brokers(state))
         if cordons.are_supported(self.plan.levels):
@@ -320,7 +328,7 @@ class HandOver:
                 raise Waiting(f"node {node_id} still stores {counted(len(stored), 'partition')}", nodes=[node_id])
         running = self._running(state)
         registered = {node.node_id for node in state.nodes if node.node_id in old and BROKER in node.roles}
-        # A klamm ends when it is unregistered. A Kafka would not get through its controlled shutdown afterwards.
+        # klamm exits when it is unregistered. Kafka must stop first, or its controlled shutdown would never finish.
         ends_itself = self._wishes.engine == KAFKA
         for node_id in (registered - running - serving) | (serving if ends_itself else set()):
             self.client.run(membership.unregister_broker(node_id))
@@ -332,7 +340,10 @@ class HandOver:
             raise Waiting(f"waiting for {nodes_text(left)} to end", len(left), is_progress=True)
 
     def _running(self, state: ClusterState) -> set[int]:
-        """The old nodes that may still run. A new leader of the quorum does not list them at once."""
+        """Return the old nodes that may still be running.
+
+        This remembers when each was last seen, because a new quorum leader does not list its observers immediately.
+        """
         now_s, fetching = self._clock.monotonic(), _fetching(state)
         for node_id in self.plan.old:
             heard_s = self._heard_s.setdefault(node_id, now_s)
@@ -340,9 +351,11 @@ class HandOver:
                 self._heard_s[node_id] = max(heard_s, now_s - (fetching[node_id].fetched_ms_ago or 0) / 1000)
         return {node_id for node_id, heard_s in self._heard_s.items() if now_s - heard_s < _GONE_S}
 
-    # -- repetition
+    # -- retries
 
     def _repeat(self, attempt: Callable[[ClusterState], R]) -> R:
+        """Retry `attempt` like `_until`, passing it a fresh cluster state each time."""
+
         def with_state() -> R:
             for node in self.plan.nodes if self._wishes.is_local else ():
                 if cause := new_nodes.failure(node):
@@ -353,7 +366,10 @@ class HandOver:
         return self._until(with_state)
 
     def _until(self, attempt: Callable[[], R]) -> R:
-        """Repeat it while it raises Waiting or an error that passes, and the step makes progress."""
+        """Retry `attempt` while it raises Waiting or a transient error.
+
+        Raises Stopped if it makes no progress in time.
+        """
         least, deadline_s, pause_s = float("inf"), self._clock.monotonic() + self._timeout_s, _PAUSE_FIRST_S
         while True:
             try:
@@ -376,6 +392,6 @@ class HandOver:
 
 
 def _fetching(state: ClusterState) -> dict[int, QuorumReplica]:
-    """The nodes that follow the metadata log now. After the loss of a disk a node is listed twice."""
+    """Return the nodes that currently fetch the metadata log. A node that lost its disk also has a stale entry."""
     rows = (*state.quorum.voters, *state.quorum.observers)
     return {row.node_id: row for row in rows if row.fetched_ms_ago is not None and row.fetched_ms_ago < _GONE_S * 1000}

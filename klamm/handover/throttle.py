@@ -1,6 +1,6 @@
-"""The throttle of a hand-over: Kafka's replication quotas, on the topics that move.
+"""Throttles a hand-over with Kafka's replication quotas on the moving topics.
 
-A mark among the brokers' defaults says that these settings are the command's own, so a later run can remove them.
+A marker in the cluster-wide configs records that this command set the throttle, so that a later run can remove it.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ REPLICAS: Final = ("leader.replication.throttled.replicas", "follower.replicatio
 
 
 def set_rate(bytes_per_s: int) -> Operation[None]:
-    """Of each broker, for sending and for receiving."""
+    """Set the leader and follower replication rate of all brokers."""
     yield from configs.alter_configs(configs.BROKER, "", [(MARK, "true"), *((key, str(bytes_per_s)) for key in RATES)])
 
 
@@ -28,7 +28,10 @@ def apply_to(topics: Iterable[str]) -> Operation[None]:
 
 
 def remove(topics: Iterable[str], applied: Collection[str]) -> Operation[None]:
-    """From the brokers, and from the topics that have it. `applied` have it, although a broker may not know yet."""
+    """Remove the throttle from the brokers and from all throttled topics.
+
+    The topics in `applied` are always included, because the broker's metadata may not show their throttle yet.
+    """
     yield from _set_replicas(sorted({*applied, *(yield from throttled_topics(topics))}), None)
     yield from configs.alter_configs(configs.BROKER, "", [(key, None) for key in (MARK, *RATES)])
 

@@ -1,4 +1,4 @@
-"""One HTTP server carries all HTTP services of klamm. It is imported only if one of them is switched on.
+"""The HTTP server that hosts all of klamm's HTTP services. It is only imported if one of them is enabled.
 
 Begin with `message.py` and `server.py`.
 """

@@ -1,4 +1,4 @@
-"""Sends HTTP requests to other nodes, each on a connection of its own."""
+"""An HTTP client for requests to other nodes. It opens one connection per request."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ class HttpClient:
     def __init__(
         self, network: Network, clock: Clock, timeout_ms: float, headers: Mapping[str, str] | None = None
     ) -> None:
-        """`headers` are added to each request that does not have them."""
+        """Create a client. `headers` are the default headers for each request."""
         self._headers = headers or {}
         self._network, self._clock, self._timeout_ms = network, clock, timeout_ms
         self._connecting: set[asyncio.Future[None]] = set()
 
     def send(self, host: str, port: int, request: Request) -> Reply[Response]:
-        """The reply resolves with the response, or with an OSError."""
+        """Send the request. The reply resolves with the response, or with an OSError."""
         request = request._replace(headers={**self._headers, **request.headers})
         exchange = _Exchange(f"[{host}]:{port}" if ":" in host else f"{host}:{port}", request)
         timer = self._clock.call_later(self._timeout_ms, exchange.time_out)
@@ -58,7 +58,7 @@ class HttpClient:
 
 
 class _Exchange(asyncio.Protocol):
-    """A connection with one request."""
+    """Sends one request on a new connection and reads the response."""
 
     def __init__(self, address: str, request: Request) -> None:
         self.reply: Reply[Response] = Reply()
@@ -78,7 +78,7 @@ class _Exchange(asyncio.Protocol):
         headers = {**request.headers, "host": self._address, "content-length": str(len(request.body))}
         for name in ("transfer-encoding", "expect"):
             headers.pop(name, None)
-        # As the server has read them.
+        # The server decoded the header values as Latin-1, so this restores the original bytes.
         fields = [(name.encode(), text.encode("latin-1")) for name, text in (*headers.items(), ("connection", "close"))]
         head = h11.Request(method=request.method, target=target, headers=fields)
         events = (head, h11.Data(data=request.body), h11.EndOfMessage())
@@ -89,7 +89,7 @@ class _Exchange(asyncio.Protocol):
         self._read()
 
     def eof_received(self) -> None:
-        if self._head is not None:  # the end of the connection can be the end of the body
+        if self._head is not None:  # closing the connection can mark the end of the body
             self._http.receive_data(b"")
             self._read()
 
@@ -97,7 +97,10 @@ class _Exchange(asyncio.Protocol):
         self.reply.resolve(ConnectionError(f"{self._address} closed the connection without a response"))
 
     def require_connection(self) -> None:
-        """A firewall can drop the packets to a port without a listener."""
+        """Fail the request if it is not connected yet.
+
+        A firewall can drop packets instead of refusing the connection.
+        """
         if self._transport is None:
             self.reply.resolve(NotSentError(f"{self._address} has not accepted the connection in time"))
 

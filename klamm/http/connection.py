@@ -1,4 +1,4 @@
-"""One HTTP/1.1 connection: h11 parses, the handler responds, one request at a time."""
+"""One HTTP/1.1 server connection. h11 parses the requests, and the handler answers them one at a time."""
 
 from __future__ import annotations
 
@@ -27,16 +27,16 @@ log = logging.getLogger(__name__)
 
 
 class Limits(NamedTuple):
-    """What a client may use. The defaults are far above those of ordinary clients."""
+    """The size, time and connection limits of an HTTP server. The defaults are far above what ordinary clients need."""
 
     header_bytes: int = 65536
     body_bytes: int = 16 * 1024 * 1024
     all_bodies_bytes: int = 256 * 1024 * 1024
-    """For the bodies of all requests to a server that have no response yet."""
+    """The total body size of all unanswered requests to a server."""
     request_ms: float = 30_000
-    """The time for a client to send a request, from its first byte on."""
+    """The timeout for receiving a request, from its first byte."""
     idle_ms: float = 120_000
-    """The time between two requests of a connection."""
+    """The timeout between two requests on a connection."""
     connections: int = 1000
 
 
@@ -48,14 +48,17 @@ _MONTHS: Final = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep",
 
 
 class BodyMemory:
-    """What the bodies of requests use, for all connections of a server."""
+    """The memory used by request bodies, shared by all connections of a server."""
 
     def __init__(self) -> None:
         self.used_bytes = 0
 
 
 class HttpConnection(asyncio.Protocol):
-    """`closed` is called once with this connection when it has ended. `host`: that of the listening socket."""
+    """An HTTP server connection.
+
+    `closed` is called once with this connection after it has closed. `host` is the listening socket's host.
+    """
 
     def __init__(
         self,
@@ -72,14 +75,14 @@ class HttpConnection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._timer: Timer | None = None
         self._request: Request | None = None
-        """The present one, without its body."""
+        """The current request, without its body."""
         self._is_head = False
         self._body: list[bytes] = []
         self._body_bytes = 0
         self._is_receiving = self._is_responding = False
         self._is_writable = True
         self._is_discarding = False
-        """Whether the last response is sent, and the rest of the request does not matter."""
+        """Whether the final response has been sent, and the rest of the request is being discarded."""
         self._stream: StreamedBody | None = None
 
     # --- the transport
@@ -98,12 +101,12 @@ class HttpConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         if self._stream is not None or self._is_discarding:
-            return  # the connection ends with the response
+            return  # the connection closes after this response
         self._http.receive_data(data)
         self._advance()
 
     def eof_received(self) -> bool:
-        """Returns whether to keep the connection: the client may still wait for a response."""
+        """Handle a half-close. Returns True to keep the connection open if the client still awaits a response."""
         if self._stream is not None or self._is_discarding:
             return False
         self._http.receive_data(b"")
@@ -111,7 +114,7 @@ class HttpConnection(asyncio.Protocol):
         return self._is_responding
 
     def pause_writing(self) -> None:
-        """The client does not read its responses: accept nothing more until it does."""
+        """Stop processing requests until the client reads its responses."""
         self._is_writable = False
         if self._stream is not None:
             self._stream.pause()
@@ -124,7 +127,7 @@ class HttpConnection(asyncio.Protocol):
             self._continue()
 
     def close(self) -> None:
-        """Close after all written data was sent."""
+        """Close the connection once all written data is sent."""
         self._cancel_timer()
         if self._transport is not None:
             self._transport.close()
@@ -150,7 +153,7 @@ class HttpConnection(asyncio.Protocol):
                     if self._http.they_are_waiting_for_100_continue:
                         self._send(h11.InformationalResponse(status_code=100, headers=[], reason=b"Continue"))
                     return
-                else:  # closed by the client, or paused after a response that ends the connection
+                else:  # closed by the client, or paused after a final response
                     self.close()
                     return
             except h11.RemoteProtocolError as error:
@@ -161,7 +164,7 @@ class HttpConnection(asyncio.Protocol):
                 return
 
     def _has_begun(self) -> bool:
-        """Whether a request or the end of the connection has arrived. Drops empty lines before it (RFC 9112, 2.2)."""
+        """Return whether a request or EOF has arrived. Leading empty lines are dropped (RFC 9112, 2.2)."""
         if self._is_receiving:
             return True
         data, is_closed = self._http.trailing_data
@@ -177,7 +180,7 @@ class HttpConnection(asyncio.Protocol):
         return bool(data) or is_closed
 
     def _check_size(self, more_bytes: int) -> None:
-        """Raises RefusedError if the body cannot grow by so much."""
+        """Raise RefusedError if `more_bytes` of body would exceed a size limit."""
         if self._body_bytes + more_bytes > self._limits.body_bytes:
             raise RefusedError(413, f"the body of a request can have up to {self._limits.body_bytes} bytes")
         if self._memory.used_bytes + more_bytes > self._limits.all_bodies_bytes:
@@ -208,7 +211,7 @@ class HttpConnection(asyncio.Protocol):
             self._handle(request)
 
     def _inflate(self, request: Request, pieces: Iterator[bytes]) -> None:
-        """Decompress a piece of a body in each turn of the event loop. The content has the limits of a plain body."""
+        """Decompress one piece of the body per event loop iteration. The size limits apply to the decompressed body."""
         if self._transport is None or self._transport.is_closing():
             return
         try:
@@ -239,7 +242,7 @@ class HttpConnection(asyncio.Protocol):
             self._respond(response)
 
     def _take_body(self) -> bytes:
-        """Its memory counts until the response."""
+        """Return the received body. It counts against the memory limit until the response is sent."""
         body, self._body = b"".join(self._body), []
         return body
 
@@ -263,7 +266,7 @@ class HttpConnection(asyncio.Protocol):
             self.close()
             return
         self._http.start_next_cycle()
-        self._request, self._is_head = None, False  # an error in the next request is not about this one
+        self._request, self._is_head = None, False  # reset, in case the next request is malformed
         self._expect_within(self._limits.idle_ms)
         if self._is_writable:
             self._continue()
@@ -288,16 +291,19 @@ class HttpConnection(asyncio.Protocol):
         self._transport.resume_reading()
         data, is_closed = self._http.trailing_data
         if data or is_closed:
-            self._clock.call_soon(self._advance)  # a client that sends many requests at once must not delay others
+            self._clock.call_soon(self._advance)  # so that pipelined requests do not starve other clients
 
     def _refuse(self, status: int, message: str) -> None:
-        """Respond to an invalid request, and close the connection: the start of the next one is unknown."""
+        """Reject an invalid request and close the connection, because the next request's start is unknown."""
         if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
             self._write(text_response(status, message), closes=True)
         self.close()
 
     def _refuse_body(self, error: RefusedError) -> None:
-        """Respond before the end of a request. Most clients send all of it first, and lose the response on a reset."""
+        """Reject a request before its body is complete, and discard the rest.
+
+        Most clients send the whole body before reading, and would lose the response if the connection were reset.
+        """
         assert self._transport is not None
         self._write(with_headers(error.headers, text_response(error.status, error.message)), closes=True)
         self._release_body()
@@ -307,7 +313,7 @@ class HttpConnection(asyncio.Protocol):
         self._expect_within(_DISCARDING_MS)
 
     def _write(self, response: Response, closes: bool = False) -> None:
-        has_length = response.status not in _NO_CONTENT and response.stream is None  # HEAD for a stream has none
+        has_length = response.status not in _NO_CONTENT and response.stream is None  # HEAD of a stream has no length
         framing = [("Content-Length", str(len(response.body)))] if has_length else []
         self._write_head(response, [*framing, ("Connection", "close")] if closes else framing)
         if response.body and not self._is_head:
@@ -327,7 +333,7 @@ class HttpConnection(asyncio.Protocol):
         if data and self._transport is not None:
             self._transport.write(data)
 
-    # --- time
+    # --- timeouts
 
     def _expect_within(self, time_ms: float) -> None:
         self._cancel_timer()
@@ -347,6 +353,6 @@ class HttpConnection(asyncio.Protocol):
 
 
 def _date(time_ms: int) -> str:
-    """A time as HTTP writes it, in any locale."""
+    """Format a time for the `Date` header, independent of the locale."""
     year, month, day, hour, minute, second, weekday, *_ = time.gmtime(time_ms // 1000)
     return f"{_DAYS[weekday]}, {day:02} {_MONTHS[month - 1]} {year} {hour:02}:{minute:02}:{second:02} GMT"

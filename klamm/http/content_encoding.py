@@ -1,4 +1,4 @@
-"""Content codings: compressed bodies of requests and responses (RFC 9110, 8.4 and 12.5.3)."""
+"""Content codings: compression of request and response bodies (RFC 9110, 8.4 and 12.5.3)."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ from typing import Final
 GZIP: Final = "gzip"
 CODINGS: Final = (GZIP, "deflate")
 _PLAIN: Final = ("", "identity", "none", "binary", "8bit", "utf-8", "utf8", "us-ascii", "iso-8859-1")
-"""Some clients put their character set or transfer encoding into the header."""
+"""Values that mean "not compressed". Some clients put their charset or transfer encoding into `Content-Encoding`."""
 _GZIP_FORMAT: Final = 16 + zlib.MAX_WBITS
 _INPUT_BYTES: Final = 8192
 _OUTPUT_BYTES: Final = 65536
 
 
 def coding_of(header: str) -> str:
-    """The value of `Content-Encoding` in its usual spelling; "" for a plain body."""
+    """Normalize a `Content-Encoding` value. Returns "" for an uncompressed body."""
     names = [name.strip().removeprefix("x-") for name in header.lower().split(",")]
     return ", ".join(name for name in names if name not in _PLAIN)
 
 
 def inflated(body: bytes, coding: str) -> Iterator[bytes]:
-    """The content of a body with one of `CODINGS`, in pieces that each take little time. Raises ValueError."""
-    # Some clients send deflate without the header of zlib, whose two bytes are a multiple of 31.
+    """Decompress a body with one of `CODINGS`, yielding small pieces. Raises ValueError."""
+    # Some clients send raw deflate. A zlib header is recognized by its two bytes being a multiple of 31.
     has_header = body[0] & 0x0F == zlib.DEFLATED and int.from_bytes(body[:2]) % 31 == 0
     form = _GZIP_FORMAT if coding == GZIP else zlib.MAX_WBITS if has_header else -zlib.MAX_WBITS
     stream, at = zlib.decompressobj(form), 0
@@ -47,7 +47,7 @@ def inflated(body: bytes, coding: str) -> Iterator[bytes]:
 
 
 def accepts_gzip(header: str) -> bool:
-    """Whether the value of `Accept-Encoding` allows gzip."""
+    """Return whether an `Accept-Encoding` value allows gzip."""
     weights = {}
     for part in header.lower().replace(" ", "").split(","):
         name, _, weight = part.partition(";q=")
@@ -56,5 +56,5 @@ def accepts_gzip(header: str) -> bool:
 
 
 def gzip_stream() -> zlib._Compress:
-    """A compressor that prefers speed."""
+    """Create a gzip compressor with the fastest level."""
     return zlib.compressobj(zlib.Z_BEST_SPEED, wbits=_GZIP_FORMAT)

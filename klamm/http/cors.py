@@ -1,4 +1,4 @@
-"""Keeps the pages of other web sites from using services on this machine, except those that the user has named."""
+"""CORS and DNS rebinding protection: blocks browser requests from other web sites unless the user allows them."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ _EXPOSED: Final = ("Access-Control-Expose-Headers", "Allow, Content-Disposition,
 
 
 class Sites:
-    """A step of the HTTP server, with the values of --http-origin and --http-host. Raises ValueError for invalid ones.
+    """HTTP middleware that enforces --http-origin and --http-host. Raises ValueError if a value is invalid.
 
-    A browser sends requests of any page it shows. It names the page's site in `Origin`, or, if that site has a name
-    that leads to this machine (DNS rebinding), in `Host`. Programs are served under every name.
+    Any web page can make a browser send requests. The page's site then appears in `Origin`, or in `Host` if the site's
+    name resolves to this machine (DNS rebinding). Clients other than browsers are served under any host name.
     """
 
     def __init__(self, origins: Iterable[str] = (), hosts: Iterable[str] = ()) -> None:
@@ -49,21 +49,21 @@ class Sites:
         origin = ("Access-Control-Allow-Origin", request.headers["origin"])
         allowed = [origin, ("Access-Control-Allow-Credentials", "true"), _VARY]
         if request.method == "OPTIONS" and "access-control-request-method" in request.headers:
-            # A preflight has no credentials, so it ends before the steps that ask for them.
+            # A preflight request has no credentials, so answer it before the authentication middleware.
             names = re.findall(r"[\w!#$%&'*+.^`|~-]+", request.headers.get("access-control-request-headers", ""), re.A)
             return Response(204, headers=[*allowed, *_PREFLIGHT, ("Access-Control-Allow-Headers", ", ".join(names))])
         return mapped(self._refusal(request) or following(request), partial(with_headers, [*allowed, _EXPOSED]))
 
     def is_invited(self, request: Request) -> bool:
-        """Whether a request comes from a page of one of the allowed origins."""
+        """Return whether the request's `Origin` was allowed with --http-origin."""
         return request.headers.get("origin", "").lower() in self._origins
 
     def is_known(self, name: str) -> bool:
-        """Whether a host name cannot be that of another site."""
+        """Return whether a host name is safe from DNS rebinding: localhost, an IP address or an --http-host name."""
         return name in self._hosts or name == "localhost" or name.endswith(".localhost") or _address(name) is not None
 
     def origin_refusal(self, request: Request) -> str | None:
-        """Why the page that has sent a request is not served; None if it is, or if no page has sent it."""
+        """Return the reason to reject a cross-origin request, or None if its `Origin` is absent or allowed."""
         origin = request.headers.get("origin")
         if origin is None or self.is_invited(request) or self._is_own(origin.lower().partition("://")[2], request):
             return None
@@ -93,13 +93,13 @@ class Sites:
 
 
 def name_of(host: str) -> str:
-    """A host in lower case, without its port, brackets and final dot."""
+    """Return a `Host` value in lower case, without port, brackets and trailing dot."""
     name = host[1:].partition("]")[0] if host.startswith("[") else host.partition(":")[0]
     return name.lower().removesuffix(".")
 
 
 def is_loopback(peer: str) -> bool:
-    """Whether a client is on this machine."""
+    """Return whether `peer` is a loopback address."""
     address = _address(peer)
     if isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped is not None:
         address = address.ipv4_mapped
@@ -114,7 +114,7 @@ def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
 
 
 def _parse_origin(text: str) -> str:
-    """An origin as browsers write it."""
+    """Validate an --http-origin value and normalize it to the form that browsers send. Raises ValueError."""
     found = re.fullmatch(_ORIGIN, text.strip().lower())
     name = found and _in_ascii(found["name"])
     if not found or not name or not 0 < int(found["port"] or 1) <= _PORT_MAX:
@@ -137,7 +137,7 @@ def _parse_host(text: str) -> str:
 
 
 def _in_ascii(name: str) -> str:
-    """A name or an IPv6 address in brackets, as browsers send it; "" if it is invalid."""
+    """Normalize a host name (IDNA) or a bracketed IPv6 address as browsers do. Returns "" if it is invalid."""
     try:
         return f"[{ipaddress.IPv6Address(name[1:-1])}]" if name.startswith("[") else name.encode("idna").decode()
     except ValueError:

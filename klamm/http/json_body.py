@@ -1,4 +1,4 @@
-"""JSON for responses, encoded without holding up the event loop."""
+"""Encodes JSON responses in steps, so that large ones do not block the event loop."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _ITEMS_PER_STEP: Final = 50
 
 
 def json_body(tree: Any) -> Work[bytes]:
-    """Compact JSON. Long lists are encoded in steps if they are the tree itself or a field of it."""
+    """Encode `tree` as compact JSON. A long list is encoded in steps if it is `tree` itself or a top-level field."""
     pieces: list[bytes] = []
     if isinstance(tree, dict) and any(_is_long(value) for value in tree.values()):
         separator = b"{"

@@ -1,4 +1,4 @@
-"""Requests and responses, and the steps between a connection and a handler."""
+"""HTTP request and response types, and the middleware pipeline in front of a handler."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ TEXT: Final = "text/plain; charset=utf-8"
 
 
 class Request(NamedTuple):
-    """A complete request. `path` is percent-encoded, as `%2F` is part of a name. Header names are in lower case."""
+    """A complete request. `path` stays percent-encoded, as a name can contain `%2F`. Header names are in lower case."""
 
     method: str
     path: str
@@ -26,20 +26,21 @@ class Request(NamedTuple):
     peer: str = ""
     """The client's address."""
     certificate: bytes | None = None
-    """That of the client, in DER."""
+    """The client's TLS certificate, in DER."""
     principal: str = ""
-    """Who the client is, such as `User:alice`; "" if nobody asks."""
+    """The authenticated principal, such as `User:alice`, or "" if authentication is off."""
 
     def parameters(self) -> dict[str, str]:
-        """The parameters of the query. Of several with the same name the first counts."""
+        """Return the query parameters. If a name is repeated, the first value wins."""
         pairs = parse_qsl(self.query, keep_blank_values=True)
         return dict(reversed(pairs))
 
 
 class Response(NamedTuple):
-    """`content_type` None: the response has no such header.
+    """An HTTP response. If `content_type` is None, that header is omitted.
 
-    `stream` is called once the headers are sent, and writes the body in place of `body`. The connection ends with it.
+    If `stream` is set, it is called after the headers are sent and writes the body instead of `body`. The connection
+    closes when the stream ends.
     """
 
     status: int
@@ -51,11 +52,11 @@ class Response(NamedTuple):
 
 Handler: TypeAlias = Callable[[Request], Response | Reply[Response]]
 Step: TypeAlias = Callable[[Request, Handler], Response | Reply[Response]]
-"""Responds to a request itself, or calls the next handler: a place for authentication and access rules."""
+"""Middleware, such as authentication. It either responds itself or calls the next handler."""
 
 
 def pipeline(steps: Sequence[Step], handler: Handler) -> Handler:
-    """A handler that takes each request through `steps`, in their order, to `handler`."""
+    """Return a handler that passes each request through the middleware `steps`, in order, to `handler`."""
 
     def before(following: Handler, step: Step) -> Handler:
         return lambda request: step(request, following)
@@ -68,5 +69,5 @@ def with_headers(headers: Sequence[tuple[str, str]], response: Response) -> Resp
 
 
 def text_response(status: int, message: str) -> Response:
-    """An error without a format of its own, such as one of the protocol."""
+    """Build a plain-text error response, for example for a protocol error."""
     return Response(status, f"{status} {HTTPStatus(status).phrase}: {message}\n".encode(), TEXT)

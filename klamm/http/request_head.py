@@ -1,4 +1,4 @@
-"""Turns the head of a request into a `Request`, by the rules of RFC 9112 that h11 leaves to its user."""
+"""Converts a request line and headers to a `Request`, applying the RFC 9112 rules that h11 leaves to its user."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _HOST: Final = re.compile(r"(\[[\w:.%~-]+\]|[\w.~%!$&'()*+,;=:-]*)(:\d*)?", re.A
 
 
 class RefusedError(Exception):
-    """A request that no handler gets."""
+    """A request that is rejected before it reaches the handler."""
 
     def __init__(self, status: int, message: str, *headers: tuple[str, str]) -> None:
         super().__init__(message)
@@ -26,7 +26,7 @@ class RefusedError(Exception):
 
 
 def request_of(head: h11.Request) -> Request:
-    """The request without its body. Raises RefusedError."""
+    """Validate a request's head and return a `Request` without a body. Raises RefusedError."""
     headers: dict[str, str] = {}
     for name, value in head.headers:
         key, text = name.decode("ascii"), value.decode("latin-1")
@@ -36,7 +36,7 @@ def request_of(head: h11.Request) -> Request:
         raise RefusedError(505, "this server supports HTTP/1.1 and HTTP/1.0")
     if method == "CONNECT":
         raise RefusedError(501, "this server is not a proxy")
-    if absolute := _ABSOLUTE.fullmatch(target):  # its host counts, not the header (3.2.2)
+    if absolute := _ABSOLUTE.fullmatch(target):  # the URL's host overrides the header (3.2.2)
         headers["host"], target = absolute["host"], "/" + absolute["rest"].removeprefix("/")
     elif not target.startswith("/") and (method, target) != ("OPTIONS", "*"):
         raise RefusedError(400, "the target of a request must be a path or an http URL")
@@ -53,10 +53,13 @@ def request_of(head: h11.Request) -> Request:
 
 
 def announced_bytes(headers: Mapping[str, str]) -> int:
-    """The length of a body that is not sent in chunks."""
+    """Return the `Content-Length`, or 0 for a chunked body."""
     return 0 if "transfer-encoding" in headers else int(headers.get("content-length", 0))
 
 
 def has_both_lengths(request: Request) -> bool:
-    """If so, a proxy may have seen another end of the request, and the connection must end with it (6.1)."""
+    """Return whether the request has both `Transfer-Encoding` and `Content-Length`.
+
+    A proxy may then disagree about where the request ends, so the connection must be closed afterwards (RFC 9112, 6.1).
+    """
     return "transfer-encoding" in request.headers and "content-length" in request.headers

@@ -34,7 +34,7 @@ class _Node(Generic[H]):
 
 
 class Routes(Generic[H]):
-    """Templates such as `/subjects/{subject}/versions`. A fixed segment takes precedence over a named one."""
+    """A routing table of path templates, such as `/subjects/{subject}/versions`. Literal segments take precedence."""
 
     def __init__(self) -> None:
         self._root: _Node[H] = _Node()
@@ -55,7 +55,10 @@ class Routes(Generic[H]):
         node.methods[method] = handler
 
     def find(self, method: str, path: str) -> Found[H] | None:
-        """The route for a percent-encoded path, with or without a slash at its end. Raises InvalidPathError."""
+        """Return the route for a percent-encoded path, or None.
+
+        A trailing slash is ignored. Raises InvalidPathError.
+        """
         found = _match(self._root, split_path(path), 0, {})
         if found is None:
             return None
@@ -64,7 +67,7 @@ class Routes(Generic[H]):
 
 
 def split_path(path: str) -> list[str]:
-    """The decoded segments of a path. Raises InvalidPathError."""
+    """Split a path into percent-decoded segments. Raises InvalidPathError."""
     segments = path.split("/")[1:]
     if segments and not segments[-1]:
         segments.pop()

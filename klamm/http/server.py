@@ -1,4 +1,4 @@
-"""A listening socket with its HTTP connections."""
+"""The HTTP server: a listening socket and its connections."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class HttpServer:
-    """Serves one handler. `start` and `close` once each."""
+    """An HTTP server for one handler. Call `start` and `close` once each."""
 
     def __init__(
         self,
@@ -24,7 +24,7 @@ class HttpServer:
         limits: Limits | None = None,
         tls: TlsContext | None = None,
     ) -> None:
-        """`tls`: None for HTTP without encryption."""
+        """Create the server. `tls` is None for plain HTTP."""
         self._network, self._clock, self._handler = network, clock, handler
         self._limits, self._tls = limits or Limits(), tls
         self._listening: Listening | None = None
@@ -32,7 +32,7 @@ class HttpServer:
         self._connections: set[HttpConnection] = set()
         self._memory = BodyMemory()
         self.accepted_count = 0
-        """All connections since the start."""
+        """The number of connections accepted since startup."""
 
     @property
     def connection_count(self) -> int:

@@ -8,17 +8,19 @@ from klamm.runtime.reply import Reply
 
 
 class StreamedBody:
-    """Ends with `close`, or when the client disconnects. `on_closed` is called once in both cases."""
+    """A streamed response body. It ends with `close` or when the client disconnects; both call `on_closed` once."""
 
     def __init__(self, send: Callable[[bytes], None], end: Callable[[], None], cut: Callable[[], None]) -> None:
-        """`send` sends one piece, and `end` the end of the body. `cut` closes the connection without it."""
+        """Create the body. `send` sends a piece, `end` sends the end marker, and `cut` closes the connection without
+        it.
+        """
         self._send, self._end, self._cut = send, end, cut
         self._drained: Reply[None] | None = None
         self._is_full = False
         self.is_open = True
         self.on_closed: Callable[[], None] | None = None
         self.error_text: Callable[[str], str] | None = None
-        """The last piece of a body that fails, for a reason; None if its format has no place for errors."""
+        """Formats an error message as the body's last piece. None if the body's format cannot express errors."""
 
     def write(self, data: bytes) -> None:
         """Send data, unless the body is closed."""
@@ -26,7 +28,7 @@ class StreamedBody:
             self._send(data)
 
     def drained(self) -> Reply[None] | None:
-        """A reply that resolves when the client has read enough to send more, or has gone; None: it has already."""
+        """Return a reply that resolves when more can be written or the client is gone, or None if no wait is needed."""
         if not self._is_full or not self.is_open:
             return None
         if self._drained is None:
@@ -40,7 +42,7 @@ class StreamedBody:
             self.disconnected()
 
     def fail(self, reason: str) -> None:
-        """End the body before it is complete."""
+        """End the body early with an error message, or abort it if the format cannot express errors."""
         if self.error_text is None:
             self.abort()
         else:

@@ -1,7 +1,7 @@
-"""klamm's C code, which `hatch_build.py` compiles if there is a compiler.
+"""klamm's optional C extension, which `hatch_build.py` compiles if a compiler is available.
 
-Python does the same work otherwise, and tests compare the two. Each C file names its counterpart; begin with
-`record_walk.c`. KLAMM_PURE_PYTHON=1 in the environment turns the C code off.
+Everything in it has a Python equivalent, and tests compare the two. Each C file names its Python counterpart; begin
+with `record_walk.c`. Set KLAMM_PURE_PYTHON=1 to disable the extension.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import os
 from typing import TYPE_CHECKING, Final
 
 FORM: Final = 9
-"""Increase it here and in `module.c` with each change of the C code. A module from an older source is not used."""
+"""The extension's version. Increase it here and in `module.c` whenever the C code changes; stale builds are ignored."""
 
 
 def _is_usable() -> bool:
@@ -24,7 +24,7 @@ def _is_usable() -> bool:
 
 
 IS_ON: Final = _is_usable()
-"""Whether `c` is there and is to be used."""
+"""Whether the extension is available and enabled. If so, it is the attribute `c`."""
 if TYPE_CHECKING or IS_ON:
     from klamm.native import _native
 

@@ -1,6 +1,6 @@
-"""Matches names with a regular expression, in a time that is linear in their length, and in short steps.
+"""Matches names against a regular expression in linear time, yielding to the event loop in between.
 
-The expression becomes an automaton whose combined states are found, and remembered, as names need them.
+The expression is compiled to an NFA. Matching builds the equivalent DFA lazily, and caches its transitions.
 """
 
 from __future__ import annotations
@@ -22,15 +22,18 @@ from klamm.runtime.steps import Pace, Work
 from klamm.tuples import NamedTuple
 
 SIZE_MAX: Final = 100_000
-"""The elements of an expression, with repetitions written out. A request has at most 32,767 characters for one."""
+"""The maximum number of elements after expanding repetitions. A pattern in a request has at most 32,767 characters."""
 _REMEMBERED_MAX: Final = 100_000
-"""The states in all combined states; with more they are forgotten and found again."""
+"""The maximum total number of NFA states in the cached DFA states. The cache is cleared when it is exceeded."""
 _FINAL: Final = 0
 _END: Final = ""
 
 
 class _State(NamedTuple):
-    """Go on to `targets` with a character that passes `test`, or without one if it is None and `condition` holds."""
+    """An NFA state. It moves to `targets` on a character that passes `test`.
+
+    If `test` is None, it moves without consuming a character, provided that the assertion `condition` holds.
+    """
 
     test: CharTest | None
     targets: tuple[int, ...]
@@ -38,7 +41,7 @@ class _State(NamedTuple):
 
 
 def compile_pattern(text: str, size_max: int = SIZE_MAX) -> Work[Automaton]:
-    """Raises PatternError if the expression is invalid, or has more than `size_max` elements."""
+    """Compile a regular expression. Raises PatternError if it is invalid or has more than `size_max` elements."""
     compiler = _Compiler(Budget(size_max))
     start = yield from compiler.compile((yield from parse(text, size_max)), _FINAL)
     return Automaton(compiler.states, start)
@@ -54,10 +57,10 @@ class Automaton:
         self._pace = Pace(256)
 
     def matches(self, name: str) -> Work[bool]:
-        """Whether the expression matches the whole name."""
+        """Return whether the expression matches the whole name."""
         states, before = self._start, _END
         for char in (*name, _END):
-            # Only the ends of words depend on the character before.
+            # Assertions only need to know whether the previous character exists and is a word character.
             kind = before if before == _END else "w" if before in WORD else "."
             key = states, kind, char
             found = self._combined.get(key)
@@ -76,7 +79,9 @@ class Automaton:
         return True
 
     def _advance(self, states: frozenset[int], before: str, char: str) -> Work[frozenset[int]]:
-        """The states after `char`; at the end of the name the final state, if it is reached."""
+        """Return the NFA states reached by consuming `char`. At the end of the name, that is the final state or
+        nothing.
+        """
         was_word, is_word = before == "w", char in WORD
         holds = {
             "": True,
@@ -102,7 +107,9 @@ class Automaton:
 
 
 class _Compiler:
-    """Each node is given the state that follows, and returns the one it begins with."""
+    """Compiles a syntax tree to an NFA, back to front: `compile` takes a node's successor and returns its
+    start state.
+    """
 
     def __init__(self, budget: Budget) -> None:
         self.states = [_State(None, ())]
@@ -134,7 +141,7 @@ class _Compiler:
         repeated, least, most = node
         end = following
         if most is None:
-            # The last repetition that is needed is also the loop.
+            # The last required repetition doubles as the loop body.
             loop = self._new(None)
             body = yield from self.compile(repeated, loop)
             self.states[loop] = _State(None, (end, body))

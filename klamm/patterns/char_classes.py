@@ -52,7 +52,7 @@ Ugaritic Unknown Vai Yi
 
 
 def unicode_class(name: str) -> CharTest | None:
-    r"""The class `\p{name}`; None if there is none."""
+    r"""Return the test for the class `\p{name}`, or None if the name is unknown."""
     if name == "Any":
         return anything
     if name in _CATEGORIES.split():
@@ -63,7 +63,7 @@ def unicode_class(name: str) -> CharTest | None:
 
 
 def _script(char: str) -> str:
-    """The script of a letter is the first word of its Unicode name, with few exceptions."""
+    """Approximate a character's script by the first word of its Unicode name, which is right with few exceptions."""
     return unicodedata.name(char, "").partition(" ")[0].title() if char.isalpha() else "Common"
 
 
@@ -76,16 +76,16 @@ def between(low: str, high: str) -> CharTest:
 
 
 def any_of(parts: Iterable[CharTest]) -> CharTest:
-    """The union. Results are cached, as a repetition tests one character with the same class many times."""
+    """Return the union of classes. Results are cached, because a repetition tests the same character many times."""
     return lru_cache(maxsize=128)(lambda char: any(test(char) for test in parts))
 
 
 def changed(test: CharTest, ignores_case: bool, is_negated: bool = False) -> CharTest:
-    """A class with its letters in both cases, and then all other characters."""
+    """Return a class made case-insensitive if `ignores_case`, and then negated if `is_negated`."""
     if ignores_case:
         return lambda char: is_negated != any(test(c) for c in (char, char.lower(), char.upper()) if len(c) == 1)
     return (lambda char: not test(char)) if is_negated else test
 
 
 class PatternError(KafkaError):
-    """An invalid expression. The message is that of RE2/J."""
+    """An invalid regular expression, with the same message as in RE2/J."""

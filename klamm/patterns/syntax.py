@@ -1,6 +1,6 @@
-"""Parses regular expressions of RE2/J, the syntax of subscriptions by pattern.
+"""Parses regular expressions in RE2/J syntax, which Kafka uses for pattern subscriptions.
 
-Python's `re` has another syntax, and its time can grow exponentially, which would stop the event loop.
+Python's `re` has a different syntax and can take exponential time, which would block the event loop.
 """
 
 from __future__ import annotations
@@ -21,19 +21,19 @@ _ASSERTIONS: Final = {"A": "start", "z": "end", "b": "boundary", "B": "no bounda
 
 
 class Chars(NamedTuple):
-    """One character of a class."""
+    """Matches one character that passes `test`."""
 
     test: CharTest
 
 
 class Assertion(NamedTuple):
-    """An empty match: "start", "end", "boundary" or "no boundary" of a word."""
+    """A zero-width match. `kind` is "start", "end", or a word's "boundary" or "no boundary"."""
 
     kind: str
 
 
 class Repeat(NamedTuple):
-    """`most`: None if there is no limit."""
+    """Repeats `node` from `least` to `most` times. `most` is None if there is no upper limit."""
 
     node: Node
     least: int
@@ -61,13 +61,13 @@ class _Level(NamedTuple):
 
 
 class Budget:
-    """Counts the work for one expression, which is done in steps."""
+    """Limits the size of one expression, and tells the parser and compiler when to yield to the event loop."""
 
     def __init__(self, size_max: int) -> None:
         self._left = size_max
 
     def ends_step(self) -> bool:
-        """Count an element. Raises PatternError if there are too many."""
+        """Count one element and return whether to yield. Raises PatternError if there are too many."""
         self._left -= 1
         if self._left < 0:
             raise _refuse("expression is too large")
@@ -75,7 +75,7 @@ class Budget:
 
 
 def parse(text: str, size_max: int) -> Work[Node]:
-    """The syntax tree of an expression with at most `size_max` elements. Raises PatternError."""
+    """Parse an expression of at most `size_max` elements into a syntax tree. Raises PatternError."""
     return _Parser(text, Budget(size_max)).parse()
 
 
@@ -124,7 +124,7 @@ class _Parser:
         self._add(Chars(classes.changed(char.__eq__, self._ignores_case)))
 
     def _parse_next(self, after_repeat: bool) -> bool:
-        """Parse one element. Returns whether it was a repetition operator, or a brace: RE2/J repeats neither."""
+        """Parse one element. Returns whether it was a repetition operator or a brace, which RE2/J cannot repeat."""
         start, char = self._at, self._take()
         if char == "(":
             self._open_group()
@@ -204,7 +204,7 @@ class _Parser:
     # Repetitions
 
     def _counts(self) -> tuple[int, int | None] | None:
-        """Parse `{n}`, `{n,}` or `{n,m}` after the brace; None for anything else, which is a literal brace."""
+        """Parse `{n}`, `{n,}` or `{n,m}` after the opening brace. Returns None if the brace is a literal."""
         end = self._text.find("}", self._at)
         least, comma, most = self._text[self._at : end].partition(",") if end >= 0 else ("", "", "")
         if not _is_number(least) or (most and not _is_number(most)):
@@ -219,7 +219,7 @@ class _Parser:
         sequence = self._levels[-1].sequence
         if not sequence:
             raise _refuse("missing argument to repetition operator")
-        self._skip("?")  # not greedy: the same names match
+        self._skip("?")  # a non-greedy repetition matches the same names
         sequence[-1] = Repeat(sequence[-1], *counts)
 
     # Characters
@@ -243,7 +243,7 @@ class _Parser:
             self._add_literal(self._escaped_char())
 
     def _escaped_class(self) -> CharTest | None:
-        r"""Parse `\d`, `\pL`, `\p{Greek}` and the like; None for another escape."""
+        r"""Parse a class escape such as `\d`, `\pL` or `\p{Greek}`. Returns None for any other escape."""
         kind = self._text[self._at + 1 : self._at + 2]
         if kind and kind in "dswDSW":
             self._at += 2
@@ -260,7 +260,7 @@ class _Parser:
         found = classes.unicode_class(name.removeprefix("^"))
         if found is None:
             raise _refuse("invalid character class range")
-        ignores_case = self._ignores_case and not name.endswith("Ll")  # RE2/J knows no other case for this class
+        ignores_case = self._ignores_case and not name.endswith("Ll")  # RE2/J does not case-fold this class
         return classes.changed(found, ignores_case, (kind == "P") != name.startswith("^"))
 
     def _escaped_char(self) -> str:
@@ -307,7 +307,7 @@ class _Parser:
         return classes.changed(classes.any_of(parts), False, is_negated)
 
     def _class_part(self) -> CharTest:
-        """A range, a single character or a named class."""
+        """Parse a range, a single character or a named class inside brackets."""
         if self._text.startswith("[:", self._at) and (end := self._text.find(":]", self._at + 2)) >= 0:
             name = self._text[self._at + 2 : end]
             found = classes.POSIX.get(name.removeprefix("^"))

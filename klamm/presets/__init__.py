@@ -1,4 +1,4 @@
-"""`--secure` makes a protected broker for tests: certificates, users and tokens, and the settings for its clients.
+"""The `--secure` presets, which set up a secured broker for tests: certificates, users, tokens and client settings.
 
 Begin with `preset.py`.
 """

@@ -16,11 +16,11 @@ STORE_PASSWORD: Final = "changeit"
 _DAYS: Final = 365
 _AUTHORITY: Final = "klamm test CA"
 _HOSTS: Final = ("localhost", "127.0.0.1", "::1", "klamm", "kafka", "broker", "host.docker.internal")
-"""Names of every broker's certificate: those of this machine, and usual ones in networks of containers."""
+"""The host names in every broker certificate: localhost, and names that are common in container networks."""
 
 
 class Files(NamedTuple):
-    """PEM files, and the same as PKCS #12 for Java, with STORE_PASSWORD."""
+    """The paths of the PEM files, and of the PKCS #12 stores for Java, whose password is STORE_PASSWORD."""
 
     authority: Path
     server: Path
@@ -36,10 +36,10 @@ class Files(NamedTuple):
 
 
 def certificates(folder: Path, host: str, user: str, *others: str) -> Files:
-    """Those of the folder. They are created if they are missing, expired or not for `host`.
+    """Return the certificate files in `folder`, creating them if they are missing, expired or not valid for `host`.
 
-    `user`: the name in the client's certificate. `others` each get a file NAME.pem with a key and a certificate.
-    Raises ConfigError if that would replace files of the user.
+    `user` is the name in the client certificate. Each name in `others` gets a file NAME.pem with a key and a
+    certificate. Raises ConfigError instead of overwriting files that klamm did not create.
     """
     hosts = {name for name in (*_HOSTS, host, socket.gethostname()) if name.isascii()}
     files = Files.of(folder)
@@ -51,7 +51,7 @@ def certificates(folder: Path, host: str, user: str, *others: str) -> Files:
 
 
 def _is_klamms(path: Path, files: Files) -> bool:
-    """Whether a file is empty, has only certificates of klamm's authority, or has the key of one."""
+    """Return whether klamm may overwrite a file: it is empty, or has only certificates from klamm's CA or their key."""
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
@@ -69,7 +69,7 @@ def _is_klamms(path: Path, files: Files) -> bool:
 
 
 def _issued_by_klamm(path: Path) -> list[Any]:
-    """The certificates of a file; none if it is missing or has one of another authority."""
+    """Return a file's certificates, or [] if the file is missing or any of them is from another CA."""
     from cryptography import x509
     from cryptography.hazmat.primitives.serialization import pkcs12
 
@@ -85,7 +85,7 @@ def _issued_by_klamm(path: Path) -> list[Any]:
 
 
 def _is_valid(path: Path, hosts: set[str]) -> bool:
-    """Whether a broker can use the certificate today, for all `hosts`."""
+    """Return whether the broker certificate is unexpired and valid for all `hosts`."""
     from cryptography import x509
 
     try:
@@ -98,7 +98,7 @@ def _is_valid(path: Path, hosts: set[str]) -> bool:
 
 
 def _now() -> datetime.datetime:
-    """The time by which OpenSSL judges a certificate, also if a test has frozen that of `datetime`."""
+    """Return the real time, which OpenSSL checks certificates against, even if a test has frozen `datetime`."""
     return datetime.datetime.fromtimestamp(StoppedClock().time_ms() // 1000, datetime.UTC)
 
 
@@ -124,12 +124,12 @@ def _create(files: Files, hosts: list[str], user: str, others: list[Path]) -> No
         contents[path] = _pem(key) + certificate.public_bytes(Encoding.PEM)
     for path, content in contents.items():
         write_private(path, content)
-    for path in (files.authority, files.client, files.trust_store):  # they have no key
+    for path in (files.authority, files.client, files.trust_store):  # these contain no private key
         path.chmod(0o644)
 
 
 def _certificate(name: str, issuer: tuple[Any, Any] | None, hosts: list[str]) -> tuple[Any, Any]:
-    """A key and its certificate; without an issuer, that of an authority."""
+    """Generate a key and its certificate. Without an `issuer`, it is a self-signed CA certificate."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
     from cryptography.hazmat.primitives.asymmetric import ec
@@ -148,7 +148,7 @@ def _certificate(name: str, issuer: tuple[Any, Any] | None, hosts: list[str]) ->
         .not_valid_before(now - datetime.timedelta(days=1))
         .not_valid_after(now + datetime.timedelta(days=_DAYS))
         .add_extension(x509.BasicConstraints(ca=is_authority, path_length=None), critical=True)
-        # Strict clients, such as Python 3.13, refuse certificates without the following.
+        # Strict clients, such as Python 3.13, reject certificates without these extensions.
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signing_key.public_key()), critical=False)
         .add_extension(

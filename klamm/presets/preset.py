@@ -1,4 +1,4 @@
-"""The settings of `--secure`: a listener that asks for TLS or a password, and rules for users."""
+"""The broker settings for `--secure`: a listener with TLS or SASL, test users and the authorizer."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ TLS, CLIENT_TLS, PLAIN, SCRAM, OAUTH, ACL = "tls", "mtls", "plain", "scram", "oa
 KINDS: Final = (TLS, CLIENT_TLS, PLAIN, SCRAM, OAUTH, ACL)
 _LOGINS: Final = (PLAIN, SCRAM, OAUTH)
 USER: Final = "admin"
-"""May do everything."""
+"""The super user."""
 USERS: Final = {USER: "admin-secret", "alice": "alice-secret", "bob": "bob-secret"}
-"""Names and passwords."""
+"""The test users and their passwords."""
 _VALIDATOR: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler"
 INTERNAL: Final = "INTERNAL"
 SCRAM_MECHANISM: Final = "SCRAM-SHA-512"
@@ -33,28 +33,29 @@ MECHANISMS: Final = {PLAIN: "PLAIN", SCRAM: SCRAM_MECHANISM, OAUTH: "OAUTHBEARER
 
 class Preset(NamedTuple):
     protocol: str
-    """That of the listener for clients."""
+    """The client listener's security protocol."""
     mechanism: str
-    """The SASL mechanism; "" without one."""
+    """The SASL mechanism, or "" without SASL."""
     settings: dict[str, str]
     files: Files | None
-    """None without TLS."""
+    """The certificate files, or None without TLS."""
     has_client_certificate: bool
     token_url: str = ""
-    """Where clients get tokens, once the issuer runs."""
+    """The OAuth token endpoint, set once the token issuer is running."""
 
     @property
     def has_scram_users(self) -> bool:
-        """Whether the credentials of USERS have to be in the metadata."""
+        """Whether SCRAM credentials for USERS must be written to the metadata log."""
         return self.mechanism == SCRAM_MECHANISM
 
 
 def with_node_listeners(
     chosen: Preset, clients: Address | None, brokers: str, controllers: str, secret: str, given: Mapping[str, str]
 ) -> dict[str, str]:
-    """The last settings of a node with the preset's listener at `clients`, and those for the cluster itself.
+    """Return a node's listener settings: the preset's listener at `clients`, plus the cluster's internal listeners.
 
-    `brokers`, `controllers`: the addresses of these; "" for none. `given`: its settings so far, with the preset's.
+    `brokers` and `controllers` are the addresses of the inter-broker and controller listeners, or "" for none. `given`
+    has the node's settings so far, including the preset's.
     """
     listeners = [f"{chosen.protocol}://{address_text(*clients)}", f"{INTERNAL}://{brokers}"] if clients else []
     listeners += [f"{CONTROLLER}://{controllers}"] if controllers else []
@@ -65,8 +66,8 @@ def with_node_listeners(
 
 
 def login_settings(protocol: str, mechanism: str) -> dict[str, str]:
-    """The login module of the listener for clients."""
-    # Kafka's module for tokens takes any option for a part of a token.
+    """Return the JAAS setting of the client listener."""
+    # Kafka's OAUTHBEARER login module would treat any option as part of a token.
     options = {} if mechanism == MECHANISMS[OAUTH] else {"username": USER, "password": USERS[USER]}
     if mechanism == MECHANISMS[PLAIN]:
         options |= {f"user_{name}": password for name, password in USERS.items()}
@@ -74,7 +75,7 @@ def login_settings(protocol: str, mechanism: str) -> dict[str, str]:
 
 
 def parse_kinds(text: str) -> list[str]:
-    """Raises ConfigError."""
+    """Parse the comma-separated value of `--secure`. Raises ConfigError."""
     kinds = [kind.strip().lower() for kind in text.split(",") if kind.strip()]
     if not kinds or any(kind not in KINDS for kind in kinds) or sum(kind in _LOGINS for kind in kinds) > 1:
         raise ConfigError("--secure", text, f"some of {', '.join(KINDS)}, but only one of {', '.join(_LOGINS)}")
@@ -82,7 +83,7 @@ def parse_kinds(text: str) -> list[str]:
 
 
 def preset(kinds: Collection[str], folder: Path, host: str, port: int) -> Preset:
-    """`folder` gets the certificates."""
+    """Build the preset for the given kinds, creating the certificates and keys that it needs in `folder`."""
     login = next((kind for kind in _LOGINS if kind in kinds), None)
     is_encrypted = TLS in kinds or CLIENT_TLS in kinds
     protocol = ("SASL_" if login else "") + ("SSL" if is_encrypted else "PLAINTEXT")

@@ -1,4 +1,7 @@
-"""The files of `--secure`. Their folder can also have the user's own keys, which klamm never replaces."""
+"""Manages the files in `--secure-dir`.
+
+The directory can also hold the user's own keys, which klamm never overwrites.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ SECRET_FILE: Final = f"{NODE_USER}.secret"
 
 
 def stored_secret(folder: Path) -> str:
-    """The password of the nodes in a folder; "" if it has none that this user can read."""
+    """Return the inter-node password stored in `folder`, or "" if it is missing, unreadable or invalid."""
     with contextlib.suppress(OSError):
         text = (folder / SECRET_FILE).read_text("latin-1").strip()
         return text if is_secret(text) else ""
@@ -25,18 +28,18 @@ def stored_secret(folder: Path) -> str:
 
 
 def kept_secret(folder: Path) -> str:
-    """The password of the nodes. It is the same at each start, because nodes that have joined know it."""
+    """Return the inter-node password, creating and storing it on first use so that joined nodes can keep using it."""
     if secret := stored_secret(folder):
         return secret
     secret = new_secret(SystemEntropy())
     if not os.path.lexists(folder / SECRET_FILE):
-        with contextlib.suppress(OSError):  # a read-only folder has enough for a cluster that no other node joins
+        with contextlib.suppress(OSError):  # only needed if other nodes join
             write_private(folder / SECRET_FILE, f"{secret}\n".encode())
     return secret
 
 
 def refuse_foreign(foreign: Iterable[Path]) -> None:
-    """Raises ConfigError if there are files that klamm would have to replace, but has not made."""
+    """Raise ConfigError if `foreign` lists any files, which klamm did not create and must not overwrite."""
     paths = list(foreign)
     if paths:
         names = ", ".join(path.name for path in paths)
@@ -45,7 +48,7 @@ def refuse_foreign(foreign: Iterable[Path]) -> None:
 
 
 def write_private(path: Path, content: bytes) -> None:
-    """Write a file that only its owner can read. It is complete or absent, so that the next start recognizes it."""
+    """Write a file that only its owner can read. The write is atomic, so the next startup never sees a partial file."""
     path.parent.mkdir(parents=True, exist_ok=True)
     descriptor, temporary = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}-")
     with os.fdopen(descriptor, "wb") as file:

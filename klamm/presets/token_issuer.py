@@ -1,4 +1,4 @@
-"""An issuer of OAUTHBEARER tokens for tests: the client credentials grant (RFC 6749), over HTTP."""
+"""An OAUTHBEARER token issuer for tests. It implements the client credentials grant (RFC 6749) over HTTP."""
 
 from __future__ import annotations
 
@@ -26,16 +26,16 @@ if TYPE_CHECKING:
 AUDIENCE: Final = "kafka"
 ISSUER: Final = "klamm"
 PORT: Final = 8083
-"""Where other machines get tokens."""
+"""The issuer's fixed port when it listens on a non-loopback address."""
 _JSON: Final = "application/json"
 _LIFETIME_S: Final = 3600
 _KEY_ID: Final = "klamm-test"
 
 
 def key_set(folder: Path) -> Path:
-    """The file with the public key of the issuer, created with its private key if it is missing.
+    """Return the path of the issuer's public JWKS file, generating the key pair if it is missing.
 
-    Raises ConfigError if that would replace a file of the user.
+    Raises ConfigError instead of overwriting a file that klamm did not create.
     """
     import jwt
     from cryptography.hazmat.primitives.asymmetric import ec
@@ -43,7 +43,7 @@ def key_set(folder: Path) -> Path:
 
     public, private = folder / "issuer.json", folder / "issuer.key"
     if not (public.exists() and private.exists()):
-        # Nothing shows who has made a private key alone.
+        # A private key without its JWKS file cannot be identified as klamm's.
         refuse_foreign([private] if private.exists() else [])
         refuse_foreign([public] if public.exists() and f'"{_KEY_ID}"'.encode() not in public.read_bytes() else [])
         key = ec.generate_private_key(ec.SECP256R1())
@@ -55,7 +55,7 @@ def key_set(folder: Path) -> Path:
 
 
 class TokenIssuer:
-    """`users`: names and passwords, which are the client ids and secrets."""
+    """Serves tokens and the JWKS. `users` maps user names to passwords, which serve as client ids and secrets."""
 
     def __init__(self, folder: Path, users: Mapping[str, str], network: Network, clock: Clock) -> None:
         self._keys = key_set(folder)
@@ -63,10 +63,10 @@ class TokenIssuer:
         self._users, self._clock = users, clock
         self._server = HttpServer(network, clock, self._respond)
         self.url = ""
-        """Where clients get tokens."""
+        """The token endpoint, set by `start`."""
 
     async def start(self, host: str) -> None:
-        """Serve on a free port, or on PORT for other machines: that one can be published by a container."""
+        """Listen on a free port if `host` is loopback, else on the fixed PORT, which a container can publish."""
         port = await self._server.start(host, 0 if host in LOOPBACK else PORT)
         self.url = f"http://{address_text(advertised_host(host), port)}/token"
 

@@ -1,4 +1,4 @@
-"""The users of protected brokers: SCRAM credentials, and an issuer of tokens."""
+"""Creates the test users of a `--secure` broker: their SCRAM credentials, or a token issuer for them."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _MECHANISM: Final = MECHANISMS[SCRAM_MECHANISM]
 
 
 async def start_issuer(folder: Path, host: str = DEFAULT_HOST) -> TokenIssuer:
-    """An issuer of tokens for the users of the presets."""
+    """Start a token issuer for the presets' users."""
     from klamm.presets.token_issuer import TokenIssuer
 
     issuer = TokenIssuer(folder, USERS, TcpNetwork(), SystemClock(asyncio.get_running_loop()))
@@ -39,16 +39,16 @@ async def start_issuer(folder: Path, host: str = DEFAULT_HOST) -> TokenIssuer:
 
 
 async def create_users(broker: Broker, directory: str | None) -> None:
-    """Create the SCRAM users, once in the life of a cluster: those that it lacks later were deleted. Raises KafkaError.
+    """Create the SCRAM users once per cluster, so that deleted users stay deleted. Raises KafkaError.
 
-    `directory` keeps the file that says so; None if the cluster is not started again.
+    A marker file in `directory` records that they were created. `directory` is None if the cluster is never restarted.
     """
     marker = None if directory is None else os.path.join(directory, _MARKER)
     content, disk = f"{broker.cluster_id}\n".encode(), RealDisk()
     if marker is not None and disk.exists(marker) and disk.read(marker) == content:
         return
     stored = broker.metadata.image.scram_credentials
-    # Earlier versions wrote no such file.
+    # Earlier releases wrote no marker, so also check whether any of the users exists.
     if not any(_has_password(stored.get((_MECHANISM, name)), password) for name, password in USERS.items()):
         await broker.controller.send(scram_credentials(broker.entropy, {name for _, name in stored})).future()
     if marker is not None:
@@ -63,7 +63,7 @@ def _has_password(user: UserScramCredentialRecord | None, password: str) -> bool
 
 
 def scram_credentials(entropy: Entropy, existing: Collection[str] = ()) -> AlterUserScramCredentialsRequest:
-    """The request that creates the users. `existing` ones keep their passwords, and get none for another mechanism."""
+    """Build the request that creates the users. Those in `existing` are skipped, whichever mechanism they have."""
     row = AlterUserScramCredentialsRequest.ScramCredentialUpsertion
     rows = []
     for name, password in USERS.items():

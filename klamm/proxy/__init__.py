@@ -1,5 +1,5 @@
-"""`klamm proxy` runs between any client and any server. It shows, records and replays their traffic, and injects
-faults.
+"""`klamm proxy`: a Kafka protocol proxy that prints, records and replays traffic, and injects faults.
 
-Begin with `link.py`, which joins two connections, and `exchange.py`.
+It works with any client and any server. Begin with `link.py`, which joins a client connection to a server connection,
+and `exchange.py`, a request with its response.
 """

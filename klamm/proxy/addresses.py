@@ -1,6 +1,6 @@
-"""Finds the addresses of nodes in responses and replaces them; nothing else of a response changes.
+"""Rewrites the node addresses in responses, and leaves everything else unchanged.
 
-Clients connect to the addresses in responses, so these must be addresses of the proxy.
+Clients connect to the addresses in responses, so these must point to the proxy.
 """
 
 from __future__ import annotations
@@ -32,17 +32,17 @@ _FIELDS: Final[dict[int, tuple[int, tuple[str, ...]]]] = {
     apis.DESCRIBE_QUORUM: (2, ("nodes.listeners",)),
     apis.UPDATE_RAFT_VOTER: (0, ("current_leader",)),
 }
-"""API key -> the first version whose responses have addresses, and the fields with them; "" is the message itself."""
+"""For each API, the first version whose responses have addresses, and the fields with them ("" is the top level)."""
 
 
 def has_addresses(api_key: int, version: int) -> bool:
-    """Whether responses of an API and version can have addresses."""
+    """Return whether responses of this API version can contain node addresses."""
     fields = _FIELDS.get(api_key)
     return fields is not None and version >= fields[0]
 
 
 def endpoints(response: Message) -> Iterator[Any]:
-    """The structs of a response with the `host` and `port` of a node. Those without a node have no host."""
+    """Yield the response's structs that have a node's `host` and `port`, skipping empty addresses."""
     for path in _FIELDS[response.__schema__.key][1]:
         for struct_ in _at(response, path.split(".") if path else []):
             if struct_.host and struct_.port > 0:
@@ -61,10 +61,10 @@ def _at(value: Struct, path: list[str]) -> Iterator[Any]:
 def replace_addresses(
     frame: bytes | memoryview, response: DecodedResponse, local: Callable[[Address], Address]
 ) -> bytes:
-    """The frame, preceded by its size, with `local(address)` in place of each address."""
+    """Return the size-prefixed frame with each address replaced by `local(address)`."""
     for endpoint in endpoints(response.message):
         endpoint.host, endpoint.port = local((endpoint.host, endpoint.port))
     body = response.message.encode(response.version)
-    tail = frame[response.end :]  # Kafka ignores bytes after the body: they stay
+    tail = frame[response.end :]  # keep any bytes after the body, which Kafka ignores
     size = response.start + len(body) + len(tail)
     return b"".join([struct.pack(">i", size), frame[: response.start], body, tail])

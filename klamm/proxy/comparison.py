@@ -10,7 +10,7 @@ ABSENT = "<absent>"
 
 
 def walk(path: str, left: Json, right: Json) -> Iterator[tuple[str, Json, Json]]:
-    """Each difference with both values. Lists of different lengths are compared by the identity of their items."""
+    """Yield (path, left, right) for each difference. Lists of different lengths are matched by item identity."""
     if isinstance(left, dict) and isinstance(right, dict):
         for key in [*left, *(key for key in right if key not in left)]:
             yield from walk(f"{path}.{key}", left.get(key, ABSENT), right.get(key, ABSENT))
@@ -24,11 +24,11 @@ def walk(path: str, left: Json, right: Json) -> Iterator[tuple[str, Json, Json]]
 
 
 def _distinct(items: list[Json]) -> bool:
-    """Whether all items have different identities."""
+    """Return whether all items have different identities."""
     return len({identity(item) for item in items}) == len(items)
 
 
 def short(value: Json, length: int) -> str:
-    """A value as text, truncated to a length."""
+    """Format a value as a string, truncated to `length`."""
     text = value if isinstance(value, str) else repr(value)
     return text if len(text) <= length else f"{text[:length]}…"

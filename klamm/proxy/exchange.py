@@ -1,6 +1,6 @@
-"""An exchange: a request that passes the proxy, and its response.
+"""An exchange is a request that passes through the proxy, together with its response.
 
-Any bytes are accepted. A request whose API or version is not known still has a name and passes unread.
+Any bytes are accepted. A request with an unknown API or version still gets a name, and is forwarded without decoding.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ _HEADER: Final = struct.Struct(">hhih")
 _INT16: Final = struct.Struct(">h")
 _UNSUPPORTED_VERSION: Final = b"\x00\x23"
 _VERSIONS_AHEAD: Final = 32
-"""A version that exceeds ours by more than this is not from a newer client: the bytes are something else."""
+"""A version that exceeds klamm's by more than this is assumed to be other data, not a newer client's request."""
 
 
 class DecodedResponse(NamedTuple):
-    """A response with the version that it is written in, and where its body begins and ends in the frame."""
+    """A decoded response, the version it was encoded in, and the start and end of its body in the frame."""
 
     message: Message
     version: int
@@ -40,9 +40,9 @@ class DecodedResponse(NamedTuple):
 class Exchange:
     """A request and its response.
 
-    `api` is None if the API or its version is not known: only the header can be read. `is_token`: a SASL token without
-    a header, as after SaslHandshake version 0. The frames are without their sizes, and None unless a watcher or a rule
-    needs them. Times are milliseconds of the monotonic clock.
+    `api` is None if the API or its version is unknown, in which case only the header can be read. `is_token` marks a
+    raw SASL token without a header, as sent after SaslHandshake v0. The frames have no size prefix, and are None unless
+    a watcher or a rule needs them. Times are monotonic milliseconds.
     """
 
     __slots__ = (
@@ -77,19 +77,19 @@ class Exchange:
         self.request_frame: bytes | memoryview | None = None
         self.response_frame: bytes | memoryview | None = None
         self.own_response: bytes | None = None
-        """A response that the proxy sends instead of the server."""
+        """A response that the proxy sends itself, instead of forwarding the request."""
         self.rule: Rule | None = None
         """The fault rule that applies."""
         self.item_errors: ItemErrors | None = None
         self.changed_frame: bytes | None = None
-        """What the server gets in place of the request."""
+        """A modified request frame that is forwarded instead of the original."""
         self.fault = ""
-        """The applied fault, as text."""
+        """A description of the applied fault."""
         self.sent_ms = 0.0
 
     @property
     def name(self) -> str:
-        """The API's name, also if its version is not known."""
+        """The API's name, even if the version is unknown."""
         if self.is_token:
             return "SaslToken"
         api = APIS.get(self.api_key)
@@ -101,7 +101,7 @@ class Exchange:
         return message_class(f"{self.api.name}Request").decode_from(self.request_frame, self.body_at, self.version)[0]
 
     def decoded_request(self) -> Message | None:
-        """The request, or None if it cannot be decoded."""
+        """Decode the request, or return None if that is not possible."""
         try:
             return self.request() if self.api is not None else None
         except ProtocolError:
@@ -121,14 +121,14 @@ class Exchange:
 
 
 def response_start(api: Api, version: int, frame: bytes | memoryview) -> tuple[int, int]:
-    """Where the body of a response begins, and its version: ApiVersions may fall back to 0 (KIP-511)."""
+    """Return the offset and version of a response's body. ApiVersions may fall back to version 0 (KIP-511)."""
     if api.key == apis.API_VERSIONS and bytes(frame[4:6]) == _UNSUPPORTED_VERSION:
         return 4, 0
     return 4 + api.response_header_version(version), version
 
 
 def read_exchange(frame: memoryview) -> Exchange:
-    """Read the header of a request. Never fails: other bytes become a SASL token."""
+    """Create an exchange from a request's header. A frame without a valid header is treated as a SASL token."""
     size = len(frame)
     try:
         api_key, version, correlation_id, id_size = _HEADER.unpack_from(frame)
@@ -149,7 +149,7 @@ def read_exchange(frame: memoryview) -> Exchange:
 
 
 def _is_plausible(api: Api | None, api_key: int, version: int) -> bool:
-    """SASL tokens begin with letters or zeros; as the version (the second two bytes) no API has either."""
+    """Return whether these look like a request header's fields, rather than the first bytes of a SASL token."""
     newest = api.high if api is not None else 0
     return 0 <= api_key < 1024 and 0 <= version <= newest + _VERSIONS_AHEAD
 
@@ -161,7 +161,7 @@ def _token(size: int) -> Exchange:
 
 
 def _acks(frame: memoryview, body: int, version: int) -> int:
-    """Produce begins with a nullable transactional id, compact since version 9, followed by acks."""
+    """Read `acks` from a Produce request. It follows the nullable transactional id, a compact string since v9."""
     if version >= 9:
         size, at = read_uvarint(frame, body)
         at += max(size - 1, 0)

@@ -39,7 +39,7 @@ class Next(Enum):
 
 
 class Faults:
-    """The rules of one proxy."""
+    """Applies one proxy's fault rules, and tracks the frames that they hold or delay."""
 
     def __init__(self, given: Sequence[Rule], entropy: Entropy, names: TopicNames) -> None:
         self.rules = RuleSet(given, entropy, names)
@@ -51,7 +51,7 @@ class Faults:
         self._paused: list[tuple[int | None, Lane, Held]] = []
 
     def pause(self, api_keys: Collection[int] | None) -> None:
-        """Keep requests of these APIs (None: all) from the server, and pass on the others that have been waiting."""
+        """Hold back requests of these APIs (None: all), and release waiting requests of other APIs."""
         self._paused_apis, waiting = api_keys, self._paused
         self._paused = [entry for entry in waiting if self._is_paused(entry[0])]
         for api_key, lane, held in waiting:
@@ -62,12 +62,12 @@ class Faults:
         return self._paused_apis is None or api_key in self._paused_apis
 
     def wait_if_paused(self, api_key: int | None, lane: Lane) -> None:
-        """Block the lane before a request of a paused API is put into it. None stands for encrypted bytes."""
+        """Block the lane if the next request's API is paused. `api_key` is None for encrypted bytes."""
         if self._is_paused(api_key):
             self._paused.append((api_key, lane, lane.hold()))
 
     def replace(self, given: Sequence[Rule]) -> None:
-        """Apply these rules from now on. What the others hold or delay is released."""
+        """Replace the rules, and release whatever the removed rules hold or delay."""
         self.rules.replace(given)
         waiting = [*self._held, *((rule, lane, held) for held, (rule, lane) in self._delayed.items())]
         self._held = [entry for entry in self._held if entry[0] in given]
@@ -77,13 +77,15 @@ class Faults:
                 lane.ready(held)
 
     def learn(self, response: Message) -> None:
-        """Remember the ids of the nodes in a response with addresses."""
+        """Remember the node id of each address in a response."""
         for endpoint in endpoints(response):
             if (node_id := getattr(endpoint, "node_id", getattr(endpoint, "broker_id", -1))) >= 0:
                 self.node_ids[endpoint.host, endpoint.port] = node_id
 
     def select(self, connection_id: int, to: Address, exchange: Exchange) -> None:
-        """Set the rule that applies to an exchange, and what the server gets of its request."""
+        """Choose the rule that applies to an exchange, and set `changed_frame` if the server must get a modified
+        request.
+        """
         if exchange.is_token:
             return
         match = self.rules.match(connection_id, exchange, self.node_ids.get(to, -1))
@@ -100,7 +102,7 @@ class Faults:
             )
 
     def on_request(self, exchange: Exchange) -> Next:
-        """Apply the rule of an exchange to its request as a whole."""
+        """Decide whether the exchange's rule forwards, answers or drops the request, or closes the connection."""
         rule = exchange.rule
         assert rule is not None
         if rule.do == rules.ERROR:
@@ -113,24 +115,27 @@ class Faults:
         items = exchange.item_errors
         if exchange.api is None or (rule.is_forwarded if items is None else items.rest is not None):
             return Next.FORWARD
-        if not exchange.has_response:  # as in Kafka: acks=0 has no other way to report an error
+        if not exchange.has_response:  # as in Kafka, the only way to report an error with acks=0
             return Next.CLOSE
         response = None if items is None else items.added_to(None)
         if response is None and (request := exchange.decoded_request()) is not None:
             response = injected_response(request, exchange.api, exchange.version, rule.error)
         if response is None:
-            return Next.FORWARD  # nothing in the request can have the error: the server's response is changed instead
+            return Next.FORWARD  # the error is injected into the server's response instead
         header = _SIZE.pack(exchange.correlation_id) + bytes(exchange.api.response_header_version(exchange.version))
         exchange.own_response = header + response.encode(exchange.version)
         exchange.fault = f"{rule.name} (not sent to the server)"
         return Next.RESPOND
 
     def send_request(self, exchange: Exchange, lane: Lane, chunks: Chunks) -> bool:
-        """Send a request as its rule demands; False if the rule is not about requests."""
+        """Send a request with its rule's effect.
+
+        Returns False, without sending, if the rule does not affect requests.
+        """
         rule = exchange.rule
         assert rule is not None
         if not exchange.has_response and exchange.item_errors and exchange.item_errors.withheld:
-            held = lane.hold()  # as in Kafka, the rest of a request with acks=0 takes effect before the close
+            held = lane.hold()  # as in Kafka, with acks=0 the other partitions are written before the close
             held.data, held.close_after = chunks, True
             lane.ready(held)
             return True
@@ -140,7 +145,7 @@ class Faults:
         return True
 
     def send_response(self, exchange: Exchange, lane: Lane, held: Held, chunks: Chunks) -> None:
-        """Send a response in its reserved place, as its rule demands."""
+        """Send a response in its reserved slot, with its rule's effect."""
         rule = exchange.rule
         assert rule is not None
         if rule.do == rules.ERROR:
@@ -189,7 +194,7 @@ class Faults:
         self._delayed[held] = rule, lane
 
     def release(self, name: str | None = None) -> int:
-        """Send what `hold` rules hold back, all or those with this name. Returns how many there were."""
+        """Release the frames held by all `hold` rules, or by those named `name`. Returns the number of frames."""
         released = [entry for entry in self._held if name is None or entry[0].name == name]
         self._held = [entry for entry in self._held if entry not in released]
         for _, lane, held in released:
@@ -197,6 +202,6 @@ class Faults:
         return len(released)
 
     def forget_connection(self, connection_id: int) -> None:
-        """Call this when a connection is closed."""
+        """Drop the state of a closed connection."""
         self.rules.sessions.forget_connection(connection_id)
         self._held = [entry for entry in self._held if not entry[1].is_closed]

@@ -1,4 +1,4 @@
-"""One direction of a connection. Chunks are sent in order, even if some are delayed."""
+"""The send queue for one direction of a connection. Chunks stay in order, even if some are delayed."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ if TYPE_CHECKING:
     from klamm.runtime.clock import Clock
 
 LANE_BYTES_MAX: Final = 4 * 1024 * 1024
-"""While a lane holds more, its source is paused."""
+"""While a lane holds more than this, reading from its source is paused."""
 _TICK_MS: Final = 20.0
 
 
 class Held:
-    """A place in the order. `data` may change until the place is `ready`."""
+    """A reserved slot in a lane's queue. `data` may change until `Lane.ready` is called."""
 
     __slots__ = ("bytes_per_s", "close_after", "data", "is_ready")
 
@@ -28,8 +28,10 @@ class Held:
 
 
 class Lane:
-    """Calls `write(chunks)` with the chunks to send, `close()` after a chunk that ends the connection, and `drained()`
-    when nothing is held any more.
+    """An ordered send queue whose entries can be held, delayed or throttled.
+
+    It calls `write(chunks)` to send, `close()` after an entry that closes the connection, and `drained()` when the
+    queue becomes empty.
     """
 
     def __init__(
@@ -40,7 +42,7 @@ class Lane:
         self._out: list[bytes | bytearray | memoryview] = []
         self._is_ticking = False
         self.is_closed = False
-        """Nothing is sent any more."""
+        """Whether the lane has stopped sending."""
 
     @property
     def held_bytes(self) -> int:
@@ -48,11 +50,11 @@ class Lane:
 
     @property
     def is_idle(self) -> bool:
-        """Whether nothing is held."""
+        """Whether the queue is empty."""
         return not self._queue
 
     def put(self, *chunks: bytes | bytearray | memoryview) -> None:
-        """Add chunks. They are sent by the next `flush`, or after what is held."""
+        """Add chunks. They are sent by the next `flush`, after any held entries."""
         if not self._queue:
             self._out += chunks
             return
@@ -61,13 +63,13 @@ class Lane:
         self._queue.append(held)
 
     def hold(self) -> Held:
-        """Reserve a place in the order: set its data later, then call `ready`."""
+        """Reserve a slot in the queue. Set its `data` later, then call `ready`."""
         held = Held()
         self._queue.append(held)
         return held
 
     def ready(self, held: Held) -> None:
-        """Send the data of a place when it is its turn."""
+        """Mark a slot as ready. It is sent once all earlier slots have been sent."""
         held.is_ready = True
         self.flush()
 
@@ -112,7 +114,7 @@ class Lane:
         self._out.clear()
 
     def _trickle(self) -> None:
-        """Send the next part of a throttled chunk, and continue after a tick."""
+        """Send the next part of a throttled entry, and continue after a tick."""
         held = self._queue[0]
         part_bytes = max(1, int(held.bytes_per_s * _TICK_MS / 1000))
         data = memoryview(held.data[0] if len(held.data) == 1 else b"".join(held.data))

@@ -1,7 +1,7 @@
-"""A connection of a client, joined with one to the server.
+"""A link joins a client connection to a server connection.
 
-Frames keep their order. A response belongs to the oldest request with its correlation id. Bytes of another protocol,
-such as TLS, pass unchanged.
+Frames keep their order. A response is matched to the oldest request with its correlation id. Other protocols, such as
+TLS, are forwarded unchanged.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ if TYPE_CHECKING:
     from klamm.runtime.network import Network
 
 _FIRST_FRAME_SIZE_MAX: Final = 0x10000000
-"""No connection begins with a larger request: such bytes are another protocol."""
+"""If a connection's first frame is larger than this, it is assumed to use another protocol."""
 _SIZE: Final = struct.Struct(">i")
 _TLS: Final = b"\x16\x03"
 
 
 class LinkHost(Protocol):
-    """What the links of a proxy share."""
+    """What a link needs from its proxy."""
 
     network: Network
     clock: Clock
@@ -47,18 +47,18 @@ class LinkHost(Protocol):
     spares: SpareBuffers
 
     def local_address(self, link: Link, address: Address) -> Address | None:
-        """The proxy's address for a server's address; None until `open_port` has opened it."""
+        """Return the proxy's address for a server address, or None until `open_port` has opened it."""
         ...
 
     async def open_port(self, address: Address) -> None:
-        """Listen for connections to a server's address. Raises OSError."""
+        """Open a proxy port that forwards to a server address. Raises OSError."""
         ...
 
     def on_end(self, link: Link) -> None: ...
 
 
 class Link:
-    """`id`: counted from 1. `to`: the server's address."""
+    """Forwards one client connection to the server at `to`. Link ids are counted from 1."""
 
     def __init__(self, host: LinkHost, link_id: int, to: Address) -> None:
         self.id = link_id
@@ -67,7 +67,7 @@ class Link:
         self.local_host = ""
         self.is_raw = False
         self.raw_bytes = [0, 0]
-        """Bytes to the server and to the client that passed without being read."""
+        """The number of bytes forwarded undecoded to the server and to the client."""
         self.pending: deque[Exchange] = deque()
         self._host = host
         self._client = Side(host.scratch, host.spares, self._from_client, self._client_closed)
@@ -79,15 +79,15 @@ class Link:
         self._has_begun = False
         self._is_ended = False
         self._closed_by = ""
-        """Set while one side is closed and the other still gets what is on the way."""
+        """Who closed the link, while the other side is still receiving the remaining data."""
         self._tasks: set[asyncio.Task[None]] = set()
 
     @property
     def client_side(self) -> Side:
-        """The protocol of the client's connection."""
+        """The asyncio protocol of the client connection."""
         return self._client
 
-    # -- beginning and end --
+    # -- opening and closing --
 
     def _client_connected(self) -> None:
         transport = self._client.transport
@@ -120,13 +120,13 @@ class Link:
             self._finish()
 
     def _requests_sent(self) -> None:
-        """Called when the lane to the server is empty."""
+        """Resume reading from the client, now that the lane to the server is empty."""
         self._client.resume(LANE)
         if self._closed_by:
             self._finish()
 
     def _finish(self) -> None:
-        """Close the sending half of the server's connection. TLS cannot, so there the last response ends the link."""
+        """Half-close the server connection. TLS cannot do that, so the link then closes after the last response."""
         if not self._server.finish() and not self.pending:
             self.end("client")
 
@@ -144,7 +144,7 @@ class Link:
         self.end("proxy")
 
     def end(self, closed_by: str) -> None:
-        """Close both sides after everything written was sent."""
+        """Close both sides once all written data is sent."""
         if self._is_ended:
             return
         self._is_ended = True
@@ -297,7 +297,7 @@ class Link:
             self._to_client.ready(held)
 
     def _send_own_responses(self) -> None:
-        """Send the proxy's own responses whose turn it is."""
+        """Send the proxy's own responses that are next in request order."""
         while self.pending and (own := self.pending[0].own_response) is not None:
             exchange = self.pending.popleft()
             self._notify_response(exchange, own)

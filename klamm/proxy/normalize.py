@@ -1,7 +1,7 @@
-"""The normal form of a response: rules for what may differ between two correct brokers.
+"""Normalizes responses, so that those of two correct brokers compare equal.
 
-Rules replace values by named variables, numbered by first appearance. So if two responses have the same producer id on
-one broker, they must have the same one on the other, too. Nothing else changes.
+Broker-specific values are replaced by variables, numbered by first appearance. So if two responses have the same
+producer id on one broker, they must also share one on the other. Everything else stays unchanged.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ Json = Any
 
 ZERO_ID = uuid_text(bytes(16))
 NOW_WINDOW_MS = 3_600_000
-"""A timestamp this close to the present is from the broker's clock; cases use timestamps of years ago."""
+"""A timestamp this close to the present comes from the broker's clock. Test cases use timestamps from years ago."""
 
 UNORDERED = {
     "ApiVersions": ("supportedFeatures", "finalizedFeatures"),
@@ -95,19 +95,19 @@ UNORDERED = {
     "DescribeAcls": ("resources", "acls"),
     "DeleteAcls": ("matchingAcls",),
 }
-"""Lists without a defined order in Kafka: it depends on hash maps or on the order of lookups."""
+"""The lists in each API whose order in Kafka is undefined, because it depends on hash maps or lookup order."""
 
 _IDENTITY = ("name", "topic", "topicName", "topicId", "groupId", "key", "apiKey", "resourceType", "resourceName",
              "partitionIndex", "partition", "index", "nodeId", "memberId", "producerId", "transactionalId")  # fmt: skip
 
 TEXTS = {"errorMessage", "acknowledgeErrorMessage", "message", "batchIndexErrorMessage", "statusMessage"}
-"""Messages for people. The normal form has only null, empty or `Text`; `texts_in` returns their words."""
+"""Fields with human-readable messages. They normalize to null, "" or `Text`; `texts_in` returns the original text."""
 
 NODE_SETTINGS = (
     "listeners", "advertised.listeners", "log.dir", "log.dirs", "metadata.log.dir", "controller.quorum.voters",
     "controller.quorum.bootstrap.servers",
 )  # fmt: skip
-"""Settings with a broker's own ports and directories."""
+"""Settings whose values contain a broker's own ports and directories."""
 
 _PRESENT_IF_POSITIVE = {
     "DescribeLogDirs": ("totalBytes", "usableBytes"),
@@ -127,13 +127,13 @@ _PRESENT_IF_POSITIVE = {
     "UpdateRaftVoter": ("leaderEpoch",),
     "AllocateProducerIds": ("producerIdStart",),
 }
-"""Numbers that depend on the progress or size of a broker: only the sign matters."""
+"""Numbers that depend on a broker's progress or disk size, so that only their sign is compared."""
 
 _OF_BROKERS = ("brokers", "replicaNodes", "isrNodes")
 """Lists whose length depends on the size of the cluster."""
 _LISTINGS = ("topics", "groups", "configResources")
 _OF_THE_SERVER = re.compile(r"__.*|[0-9]*")
-"""Names of internal topics and of brokers."""
+"""Matches internal topic names and broker ids."""
 _NAMED = ("name", "topic", "topicName", "resourceName", "groupId")
 _OF_A_CASE = re.compile(r"(?:kit-[0-9a-f-]+-)?[a-z_]+\.[A-Za-z_0-9.]+\.[a-z]+[0-9]+")
 _MEMBER = re.compile(r"(.*)-[A-Za-z0-9]{8}-[A-Za-z0-9]{4}-[A-Za-z0-9]{4}-[A-Za-z0-9]{4}-[A-Za-z0-9]{12}")
@@ -141,12 +141,12 @@ _MEMBER = re.compile(r"(.*)-[A-Za-z0-9]{8}-[A-Za-z0-9]{4}-[A-Za-z0-9]{4}-[A-Za-z
 
 _ID_IN_TEXT = re.compile(r'(directoryId=|the cluster id ")[A-Za-z0-9_-]{22}')
 _TIMES_IN_TEXT = re.compile(r"within \[(-?[0-9]{1,19}), (-?[0-9]{1,19})\]")
-"""The allowed timestamps: only the length of the range does not depend on the broker's clock."""
+"""Matches the allowed timestamp range in an error message. Only its length is independent of the broker's clock."""
 _NUMBER_IN_TEXT = re.compile(r"(?i)((?:producer ?(?:id)?|pid)[ =:]+)?\b([0-9]+)\b")
 
 
 class Text(str):
-    """A message in a normal form. It equals every other message; `words` is what the broker has sent."""
+    """A normalized message, equal to every other `Text`. `words` has the broker's original text."""
 
     words: str
 
@@ -158,10 +158,10 @@ class Text(str):
 
 
 class Names:
-    """The variables of one case on one broker."""
+    """The variables assigned while normalizing one test case's responses from one broker."""
 
     def __init__(self, port: int, data_dir: str, case: str = "", *, now_ms: Sequence[float] = ()) -> None:
-        """`now_ms`: times (ms since 1970); a timestamp close to one of them is from the broker's clock."""
+        """Create an empty mapping. A timestamp close to one of `now_ms` is taken to come from the broker's clock."""
         self._now_ms = tuple(now_ms)
         self.port = port
         self.data_dir = data_dir
@@ -169,15 +169,18 @@ class Names:
         self.node_id = -1
         self.host = ""
         self.brokers: Mapping[int, tuple[str, int]] = {}
-        """Id -> host and port of the brokers of a running server. Each counts as the one broker of a single node."""
+        """The host and port of each broker in a cluster.
+
+        All of them normalize to the same node, as in a single broker.
+        """
         self.requested: set[str] | None = None
-        """The texts in the requests so far. If it is set, lists leave out the topics and groups of others."""
+        """The strings seen in requests so far. If set, listings omit topics and groups that no request has named."""
         self._case = case
         self._named: dict[tuple[str, object], str] = {}
         self._count: dict[str, int] = {}
 
     def name(self, kind: str, value: object) -> str:
-        """The variable for `value`; a new one at its first appearance."""
+        """Return the variable for `value`, creating one at its first appearance."""
         known = self._named.get((kind, value))
         if known is None:
             self._count[kind] = self._count.get(kind, 0) + 1
@@ -185,12 +188,12 @@ class Names:
         return known
 
     def time(self, value: Json) -> Json:
-        """The timestamp, or "<now>" if it is close to the present."""
+        """Return "<now>" if the timestamp is close to the present, else the timestamp."""
         is_now = isinstance(value, int) and any(abs(value - now) < NOW_WINDOW_MS for now in self._now_ms)
         return "<now>" if is_now else value
 
     def is_foreign(self, field: str, item: object) -> bool:
-        """Whether a list item is a topic or group of another case, or of the server's owner."""
+        """Return whether a list item is a topic or group that belongs to another test case or to the server's owner."""
         if not self._case or not isinstance(item, dict):
             return False
         name = next((item[key] for key in _NAMED if isinstance(item.get(key), str)), "")
@@ -199,11 +202,11 @@ class Names:
         return (is_unasked or _OF_A_CASE.fullmatch(name) is not None) and not name.startswith(f"{self._case}.")
 
     def call(self, kind: str, value: object, name: str) -> None:
-        """Name a value before its first appearance."""
+        """Give a value a fixed variable name instead of a number."""
         self._named[kind, value] = f"<{kind} {name}>"
 
     def in_text(self, words: str) -> str:
-        """A message with variables for the ids, ports, directories and times of this broker."""
+        """Replace this broker's ids, ports, directories and times in a message with variables."""
 
         def number(found: re.Match[str]) -> str:
             value = int(found[2][:20])
@@ -221,14 +224,14 @@ class Names:
 
 
 def normal_form(message: Message, version: int, names: Names) -> Json:
-    """A message as JSON, with variables for the values of one broker."""
+    """Convert a message to JSON, with broker-specific values replaced by variables."""
     schema = message.__schema__
-    api = schema.name.removesuffix("Response")  # requests have no lists without an order
+    api = schema.name.removesuffix("Response")  # requests have no unordered lists
     return _value(api, "", to_json(message, version, schema.is_flexible(version)), names)
 
 
 def texts_in(form: Json, path: str = "") -> Iterator[tuple[str, str]]:
-    """The path and the words of each message in a normal form."""
+    """Yield the path and original text of each message in a normalized response."""
     if isinstance(form, Text):
         yield path, form.words
     elif isinstance(form, dict):
@@ -274,7 +277,7 @@ def _struct(api: str, form: Mapping[str, Json], names: Names) -> Json:
 
 
 def identity(item: Json) -> str:
-    """The identifying fields of a list item as text, for sorting and matching."""
+    """Return a list item's identifying fields as a string, for sorting and matching."""
     return repr([item[key] for key in _IDENTITY if key in item]) if isinstance(item, dict) else repr(item)
 
 
@@ -308,7 +311,7 @@ def _host(value: str | None, names: Names) -> str | None:
 
 
 def _records(value: str | None, names: Names) -> Json:
-    """The content of record batches: compressed bytes depend on the compressor, the rest must be equal."""
+    """Normalize record batches to their decoded content, because compressed bytes depend on the compressor."""
     if not value:
         return value
     data = base64.b64decode(value)
@@ -345,4 +348,4 @@ RULES: dict[str, Callable[[Any, Names], Json]] = {
     "logDir": lambda value, names: "<data dir>" if value == names.data_dir or (value and names.brokers) else value,
     "replicaDirectoryId": lambda value, names: value if value == ZERO_ID else names.name("directory", value),
 }
-"""Field -> function that replaces its value."""
+"""The function that normalizes each field's value."""

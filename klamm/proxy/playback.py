@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class TraceClock(StoppedClock):
-    """Shows the time of the current event."""
+    """A clock that reads the time of the event being played back."""
 
     def __init__(self) -> None:
         self.now_ms = 0.0
@@ -27,7 +27,7 @@ class TraceClock(StoppedClock):
 
 
 class RecordedLink:
-    """A connection of a trace."""
+    """A connection in a trace, as a `WatchedLink`."""
 
     def __init__(self, link_id: int, to: Address) -> None:
         self.id, self.to = link_id, to

@@ -1,4 +1,4 @@
-"""Prints what passes the proxy: a line for each request and response, or everything as JSON. Secrets are hidden."""
+"""Prints the proxy's traffic, one line per request and response or in full as JSON. Secrets are hidden."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _SLOW_MS: Final = 1000.0
 
 
 class Printer:
-    """A watcher that writes lines. `form`: `summary` or `full`. `is_json`: one JSON object per line instead of text."""
+    """A watcher that prints events. `form` is `summary` or `full`. With `is_json`, each line is a JSON object."""
 
     def __init__(
         self,

@@ -1,6 +1,6 @@
-"""The proxy: a listening port for each node's address, and the links of its connections.
+"""The proxy, with one listening port per node address and one link per connection.
 
-It learns the addresses from the responses that pass, and sends no requests of its own.
+It learns the node addresses from the responses that it forwards, and sends no requests of its own.
 """
 
 from __future__ import annotations
@@ -27,10 +27,11 @@ _ANY_HOST: Final = ("", "0.0.0.0", "::")
 
 
 class Proxy:
-    """Runs between any client and the cluster of the server `to`.
+    """Proxies clients to the cluster that the server `to` belongs to.
 
-    `listen` is the bootstrap address; port 0 means a free port. Further nodes get free ports of the same host, or the
-    next of `ports`. `advertise` is the host in responses; by default the one that the client connected to.
+    `listen` is the bootstrap address, where port 0 picks a free port. Other nodes get the next of `ports`, or a free
+    port, on the same host. `advertise` is the host name put into responses, by default the one that the client
+    connected to.
     """
 
     def __init__(
@@ -48,7 +49,7 @@ class Proxy:
         ports: range | None = None,
     ) -> None:
         self.network = upstream or network
-        """For connections to the servers."""
+        """The network for connections to the servers."""
         self.clock = clock
         self.watcher = watcher
         self.faults = faults
@@ -82,7 +83,7 @@ class Proxy:
 
     @property
     def node_ports(self) -> dict[Address, int]:
-        """Address of a server -> the proxy's port for it."""
+        """The proxy's port for each server address."""
         return {address: listening.port for address, listening in self._listening.items()}
 
     async def stop(self) -> None:
@@ -96,7 +97,7 @@ class Proxy:
     # -- for the links --
 
     def local_address(self, link: Link, address: Address) -> Address | None:
-        """Where the link's client has to connect instead of `address`; None until `open_port` has opened it."""
+        """Return the address that the link's client must use for `address`, or None until `open_port` has opened it."""
         listening = self._listening.get(address)
         if listening is None:
             return None

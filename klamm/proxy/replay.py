@@ -1,9 +1,9 @@
 """Replays a trace: sends its requests in order to another server, and compares the responses with the recorded ones.
 
-A request is sent when all responses have arrived that had arrived before the recorded one. Values created by the server
-are mapped (`variables.py`); then responses are compared in the normal form (`normalize.py`).
+Each request waits for the responses that preceded it in the recording. Server-generated values such as ids are mapped
+(`variables.py`), and responses are normalized (`normalize.py`) before they are compared.
 
-Recorded SASL exchanges are left out if the replay logs in by itself, or if the server has no SASL.
+Recorded SASL exchanges are skipped if the replay has its own login, or if the server does not use SASL.
 """
 
 from __future__ import annotations
@@ -38,15 +38,15 @@ RESPONSE_TIMEOUT_MS: Final = 30_000.0
 _RETRY_TIMEOUT_MS: Final = 15_000.0
 _RETRY_MS: Final = 50.0
 _PACE_MS_MAX: Final = 25.0
-"""The recorded time between requests of different connections is kept up to this maximum."""
+"""The maximum for reproducing a recorded gap between requests on different connections."""
 _PORT: Final = 1
 NO_RESPONSE: Final = "no answer"
 CLOSED: Final = "closed"
-"""In place of a response, also in the JSON output."""
+"""Placeholders for a missing response. They also appear in the JSON output."""
 
 _SASL: Final = ("SaslHandshake", "SaslAuthenticate", "SaslToken")
 _REPEATABLE: Final = ("PLAIN", "OAUTHBEARER")
-"""With other mechanisms, the server's challenge differs each time."""
+"""The SASL mechanisms that can be replayed. With the others, the server's challenge differs each time."""
 
 _STARTING: Final = {
     errors.name_of(code)
@@ -55,7 +55,7 @@ _STARTING: Final = {
         errors.CONCURRENT_TRANSACTIONS,
     )
 }  # fmt: skip
-"""Errors of a starting server, which can occur any number of times."""
+"""Errors that a server returns any number of times while it is starting."""
 _TEMPORARY: Final = _STARTING | {
     errors.name_of(code)
     for code in (
@@ -63,11 +63,11 @@ _TEMPORARY: Final = _STARTING | {
         errors.NOT_COORDINATOR, errors.UNKNOWN_LEADER_EPOCH, errors.INVALID_TOPIC_EXCEPTION,
     )
 }  # fmt: skip
-"""Errors that a server can return shortly after a change. If the recorded server did not, the request is repeated."""
+"""Errors that a server can return shortly after a change. The request is retried unless the recording has them too."""
 
 
 class Comparison(NamedTuple):
-    """A response and the recorded one, both in normal form. `differences`: (path, recorded, now)."""
+    """A response and the recorded one, both normalized. Each difference is (path, recorded value, current value)."""
 
     connection: int
     api: str
@@ -79,7 +79,10 @@ class Comparison(NamedTuple):
 
 
 class Result(NamedTuple):
-    """`settled`: responses where only the recorded server was still starting. `left_out`: requests not sent."""
+    """The result of a replay.
+
+    `settled` counts the responses in which only the recording has a temporary error. `left_out` counts unsent requests.
+    """
 
     comparisons: list[Comparison]
     settled: int
@@ -94,7 +97,8 @@ class Result(NamedTuple):
 class Replay:
     """Replays a trace to the server at `to`.
 
-    `login`: for each connection, in place of the recorded one. `pace`: keep the recorded time between requests.
+    `login` authenticates each connection instead of the recorded SASL exchange. With `pace`, the recorded time between
+    requests is kept.
     """
 
     def __init__(
@@ -115,7 +119,7 @@ class Replay:
         self._on_comparison = on_comparison
         self._login = login
         self._mechanisms: dict[int, str | None] = {}
-        """Connection -> the mechanism of its handshake; None if the server has no SASL."""
+        """The SASL mechanism of each connection's handshake, or None if the server does not use SASL."""
         self.variables = Variables()
         self._connections: dict[int, ReplayConnection] = {}
         self._pending: dict[tuple[int, int], Exchange] = {}
@@ -191,10 +195,10 @@ class Replay:
         self._connections[event.connection].send(frame)
 
     def _skips_sasl(self, event: Event) -> bool:
-        """Whether the request is a part of a SASL exchange that is left out. Raises KafkaError if it is needed."""
+        """Return whether to skip this SASL request. Raises KafkaError if the login is needed but cannot be replayed."""
         api, mechanism = event.fields["api"], self._mechanisms.get(event.connection, "")
         if api not in _SASL or (api == "SaslToken" and self._login is None and mechanism == ""):
-            return False  # without a handshake, a token is a frame that the proxy could not read
+            return False  # without a handshake, this is just an undecodable frame
         if self._login is not None or mechanism is None:
             return True
         is_repeatable = api == "SaslAuthenticate" and mechanism in _REPEATABLE and not event.fields.get("hidden")
@@ -204,7 +208,7 @@ class Replay:
         return False
 
     def _has_no_sasl(self, connection: int, exchange: Exchange, recorded: bytes, response: bytes) -> bool:
-        """Learn from a handshake. Returns whether only the recorded server had SASL."""
+        """Record a SASL handshake's outcome, and return whether only the recorded server used SASL."""
         try:
             was, now = (cast(Any, exchange.decode_response(frame).message).error_code for frame in (recorded, response))
             mechanism = cast(Any, exchange.request()).mechanism
@@ -247,7 +251,9 @@ class Replay:
             return
 
     def _temporary_error(self, index: int, exchange: Exchange, recorded: bytes, response: bytes) -> str:
-        """Returns "retry" if only the new response has a temporary error, "settled" if only the recorded one, or ""."""
+        """Return "retry" if only the new response has a temporary error, "settled" if only the recorded
+        one, else "".
+        """
         try:
             ours, theirs = exchange.decode_response(recorded).message, exchange.decode_response(response).message
         except ProtocolError:
@@ -261,7 +267,7 @@ class Replay:
         return ""
 
     def _was_temporary(self, index: int, exchange: Exchange, name: str, where: str) -> bool:
-        """Whether a recorded error did not last."""
+        """Return whether a recorded error was temporary."""
         if name in _STARTING:
             return True
         return (
@@ -295,7 +301,7 @@ class Replay:
         self._add(key, exchange, self._normal(was), self._normal(now))
 
     def _map_addresses(self, was: Message, now: Message) -> None:
-        """Learn which address corresponds to which, and give both the same name."""
+        """Map the recorded node addresses to the current ones, and replace both with the same placeholder."""
         theirs = list(endpoints(now))
         for i, endpoint in enumerate(endpoints(was)):
             if i < len(theirs):
@@ -335,14 +341,14 @@ def _address(text: str) -> Address:
 
 
 def _not_served(events: list[Event]) -> Iterator[tuple[int, int]]:
-    """Requests that never reached the recorded server because of a fault."""
+    """Yield the (connection, correlation id) of requests that a fault kept from the recorded server."""
     for event in events:
         if event.fields.get("own") or event.fields.get("dropped"):
             yield event.connection, event.fields["correlation_id"]
 
 
 def _topics_last_seen(trace: Trace) -> dict[str, int]:
-    """Topic -> the last event with a Metadata response that lists it without an error."""
+    """Return, for each topic, the index of the last Metadata response that lists it without an error."""
     seen: dict[str, int] = {}
     requests: dict[tuple[int, int], Exchange] = {}
     for index, event in enumerate(trace.events):
@@ -364,7 +370,7 @@ def _topics_last_seen(trace: Trace) -> dict[str, int]:
 
 
 def summary(result: Result) -> dict[str, Any]:
-    """The totals of a replay."""
+    """Return the totals of a replay, for the JSON output."""
     return {
         "answers": len(result.comparisons),
         "equal": len(result.comparisons) - len(result.different),
@@ -376,7 +382,7 @@ def summary(result: Result) -> dict[str, Any]:
 
 
 def difference_lines(result: Result) -> list[str]:
-    """One line for each difference; equal lines are printed once, with their number."""
+    """Return one line per difference. Identical lines are merged, with a count."""
     lines: Counter[str] = Counter()
     first: dict[str, str] = {}
     for row in result.different:

@@ -22,7 +22,7 @@ _FRAME_SIZE_MAX: Final = 0x7FFFFFFF
 
 
 class ReplayConnection(asyncio.BufferedProtocol):
-    """One connection. Responses are kept until `response` takes them."""
+    """A replay's connection to the server. Responses are buffered until `response` takes them."""
 
     def __init__(self) -> None:
         self.is_closed = False
@@ -49,7 +49,7 @@ class ReplayConnection(asyncio.BufferedProtocol):
         self._arrived.set()
 
     def send(self, frame: bytes) -> None:
-        """Send a frame, preceded by its size."""
+        """Send a frame with its size prefix."""
         if self._transport is not None:
             self._transport.write(_SIZE.pack(len(frame)) + frame)
 
@@ -76,7 +76,10 @@ class ReplayConnection(asyncio.BufferedProtocol):
             timer.cancel()
 
     async def ask(self, request: Message, version: int, *, clock: Clock, timeout_ms: float) -> Message:
-        """Send a request of the replay's own, while no other one is pending. Raises KafkaError without a response."""
+        """Send a request that is not from the trace, while no other is pending.
+
+        Raises KafkaError if no response arrives.
+        """
         api = APIS[type(request).__schema__.key]
         header = RequestHeader(
             request_api_key=api.key, request_api_version=version, correlation_id=0, client_id="klamm"

@@ -1,6 +1,6 @@
-"""Removes what must not be shown or recorded: SASL bytes, SCRAM credentials, delegation tokens, passwords in settings.
+"""Hides secrets before messages are printed or recorded: SASL bytes, SCRAM credentials, tokens and password configs.
 
-Messages that cannot be decoded cannot be searched for secrets, so callers leave them out completely.
+A message that cannot be decoded cannot be searched for secrets, so callers omit it entirely.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _APIS: Final = frozenset(
 
 
 def may_have_secrets(api_key: int) -> bool:
-    """Whether messages of an API have to be searched."""
+    """Return whether messages of this API can contain secrets."""
     return api_key in _APIS
 
 

@@ -12,11 +12,11 @@ from klamm.system.stream import Stream
 _FRAME_SIZE_MAX: Final = 0x7FFFFFFF
 _SOCKET: Final = 1
 LANE: Final = 2
-"""Reasons to pause reading, as bits: the other side's socket is full, or its lane holds too much."""
+"""Bit flags for why reading is paused: the other side's socket buffer is full, or its lane holds too much."""
 
 
 class Side(Stream):
-    """`peer` is the other connection, which is paused while this one's socket is full."""
+    """A link's client or server connection. `peer` is the other one, which is paused while this socket is full."""
 
     def __init__(
         self,
@@ -25,7 +25,7 @@ class Side(Stream):
         on_data: Callable[[FrameReader, memoryview, int], None],
         on_close: Callable[[bool], None],
     ) -> None:
-        """`on_close` gets whether only the sending half was closed."""
+        """Create the protocol. The argument of `on_close` says whether it was only a half-close."""
         super().__init__()
         self.on_connect: Callable[[], None] | None = None
         self.peer: Side | None = None
@@ -67,7 +67,7 @@ class Side(Stream):
             self.send(chunks)
 
     def finish(self) -> bool:
-        """Close the sending half. Returns False if the transport cannot."""
+        """Half-close the connection. Returns False if the transport does not support that."""
         if self.transport is None or not self.transport.can_write_eof():
             return False
         self.transport.write_eof()

@@ -1,6 +1,6 @@
-"""Traces of a proxy: a JSON line for the header, and one for each event in order.
+"""Reads and writes proxy traces: one JSON line for the header, and one for each event in order.
 
-docs/guides/proxy.md describes the format. Frames are hex, without their size.
+docs/guides/proxy.md describes the format. Frames are hex-encoded, without their size prefix.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class TraceError(ValueError):
 
 
 class Event(NamedTuple):
-    """One line. `at_ms` counts from the header's time; `frame` is None if it was left out."""
+    """One line of a trace. `at_ms` is relative to the trace's start, and `frame` is None if it was not recorded."""
 
     at_ms: float
     connection: int
@@ -41,7 +41,7 @@ class Event(NamedTuple):
 
 
 class Trace(NamedTuple):
-    """A whole trace. `began_ms`: start time in ms since 1970. `to`: the server's address."""
+    """A parsed trace. `began_ms` is its start in ms since 1970, and `to` is the recorded server's address."""
 
     began_ms: int
     to: str

@@ -1,7 +1,7 @@
-"""Values that the server creates in each run: ids, epochs and offsets.
+"""Maps the values that a server generates anew in each run: ids, epochs and offsets.
 
-A replay maps each recorded value to the current one. Requests are sent with the current values, and current responses
-are changed back to the recorded values before they are compared.
+A replay maps each recorded value to the current one. Requests are sent with the current values, and responses are
+mapped back to the recorded values before they are compared.
 """
 
 from __future__ import annotations
@@ -44,14 +44,14 @@ _KINDS: Final[dict[str, tuple[str, str]]] = {
     "offline_replicas": ("node", _EVERYWHERE),
     "eligible_leader_replicas": ("node", _EVERYWHERE),
 }
-"""Field -> the kind of its value, and its scope: equal values of a kind in one scope are the same thing."""
+"""The kind and scope of each field's value. Equal values of the same kind and scope refer to the same thing."""
 
 _OFFSETS: Final = {
     "base_offset", "log_start_offset", "offset", "committed_offset", "high_watermark", "last_stable_offset",
     "fetch_offset", "low_watermark", "end_offset", "first_offset", "last_offset",
 }  # fmt: skip
 _FIRST_OFFSETS: Final = {"base_offset", "offset", "log_start_offset"}
-"""Fields whose first value shows by how much the offsets of a partition are shifted."""
+"""Fields whose first value reveals by how much a partition's offsets differ from the recording."""
 
 _IDENTITY: Final = (
     "name", "topic", "topic_name", "topic_id", "partition_index", "partition", "index", "node_id", "broker_id",
@@ -61,7 +61,7 @@ _PARTITION: Final = ("partition_index", "partition", "index")
 
 
 class Place(NamedTuple):
-    """The group, topic and partition of a struct, if known."""
+    """The group, topic and partition that a struct belongs to, as far as known."""
 
     group: str = ""
     topic: str | None = None
@@ -69,23 +69,23 @@ class Place(NamedTuple):
 
 
 class Variables:
-    """The mappings of one replay."""
+    """The mappings between recorded and current values in one replay."""
 
     def __init__(self) -> None:
         self.names = TopicNames()
-        """The topics of the recorded run."""
+        """The topic names of the recorded run."""
         self._current: dict[tuple[str, Any, Any], Any] = {}
         self._recorded: dict[tuple[str, Any, Any], Any] = {}
         self._shifts: dict[tuple[str, int], int] = {}
 
     def mapped(self, kind: str) -> dict[Any, Any]:
-        """Recorded value -> current value, for one kind."""
+        """Return the mapping from recorded to current values of one kind."""
         return {value: now for (its, _, value), now in self._current.items() if its == kind}
 
     # -- requests: recorded -> current --
 
     def to_current(self, request: Message) -> None:
-        """Replace the recorded values of a request, in place."""
+        """Replace the recorded values in a request with the current ones, in place."""
         self._replace(request, "", Place(_group(request)))
 
     def _replace(self, struct: Struct, parent: str, place: Place) -> None:
@@ -111,7 +111,7 @@ class Variables:
     # -- responses: current -> recorded --
 
     def to_recorded(self, recorded: Message, response: Message, request: Message | None) -> None:
-        """Map the new values of `response`, and replace all mapped ones by the recorded values, in place."""
+        """Learn new mappings by comparing `response` with `recorded`, and rewrite it in place with recorded values."""
         if response.__schema__.name == "MetadataResponse":
             self.names.learn(recorded)
         api = response.__schema__.name.removesuffix("Response")
@@ -165,7 +165,7 @@ class Variables:
         return self._shifts.get((place.topic or "", place.partition), 0)
 
     def _pairs(self, api: str, field: Field, old: Any, new: Any) -> list[tuple[Any, Any]]:
-        """Corresponding items: by identity if the order is undefined, else by position."""
+        """Pair up recorded and current items: by identity if their order is undefined, else by position."""
         if not field.array:
             return [(old, new)]
         if field.name not in {_snake(name) for name in UNORDERED.get(api, ())}:
@@ -215,7 +215,7 @@ def _plain(value: Any) -> Any:
 
 
 def _is_unset(value: Any, kind: str = "") -> bool:
-    """Whether a value means "none"."""
+    """Return whether a value is the protocol's placeholder for "none"."""
     if isinstance(value, int):
         return value < (1 if kind in ("session", "generation") else 0)
     return value in ("", ZERO_UUID)
@@ -226,7 +226,7 @@ def _snake(name: str) -> str:
 
 
 def _with_producers(data: Any, producers: dict[int, int], shift: int) -> Any:
-    """Batches with other producer ids, and offsets shifted by `shift`. Damaged data stays unchanged."""
+    """Return the batches with mapped producer ids and with offsets moved by `shift`. Corrupt data is unchanged."""
     if not data or (not shift and all(old == new for old, new in producers.items())):
         return data
     out, at = bytearray(data), 0

@@ -1,4 +1,4 @@
-"""The interface through which connections are observed: shown, recorded, or both."""
+"""The interface for observing the proxy's connections, which the printer and the trace writer implement."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class WatchedLink(Protocol):
-    """A connection as a watcher sees it. `pending`: requests without a response."""
+    """A connection as a watcher sees it. `pending` has the unanswered requests."""
 
     @property
     def id(self) -> int: ...
@@ -33,7 +33,7 @@ class WatchedLink(Protocol):
 
 
 class Watcher(Protocol):
-    """Gets every event. Frames are in `exchange.request_frame` and `exchange.response_frame`, as they arrived."""
+    """Receives all events. `exchange.request_frame` and `exchange.response_frame` have the frames as they arrived."""
 
     def on_open(self, link: WatchedLink) -> None: ...
 
@@ -42,16 +42,16 @@ class Watcher(Protocol):
     def on_response(self, link: WatchedLink, exchange: Exchange, took_ms: float) -> None: ...
 
     def on_close(self, link: WatchedLink, closed_by: str) -> None:
-        """`closed_by`: client, server or proxy. `link.pending` still has the requests without a response."""
+        """Handle a close by "client", "server" or "proxy". `link.pending` still has the unanswered requests."""
         ...
 
     def on_note(self, link: WatchedLink, text: str) -> None:
-        """Something about the connection that users should know."""
+        """Handle a message for the user about the connection."""
         ...
 
 
 class Watchers:
-    """Several watchers as one."""
+    """Forwards each event to several watchers."""
 
     def __init__(self, *watchers: Watcher) -> None:
         self._watchers = watchers

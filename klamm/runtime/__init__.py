@@ -1,6 +1,6 @@
-"""Time, waiting and long work on the event loop, and a node's access to clocks, randomness and the network.
+"""A node's event loop utilities, and its replaceable access to clocks, randomness and the network.
 
-There are three ways to take time: `async def` starts and stops things, a `Reply` waits (`reply.py`), and a generator
-does long work in steps (`steps.py`). A task that nobody awaits is started with `tasks.py`. Begin with `runtime.py`,
-which has the one `Runtime` of each node.
+There are three kinds of asynchronous code. `async def` is for starting and stopping things. A `Reply` is a lightweight
+future for waiting (`reply.py`). A generator does long CPU work in short steps (`steps.py`). Background tasks that
+nobody awaits are started with `tasks.py`. Begin with `runtime.py`, which defines the `Runtime` that each node has.
 """

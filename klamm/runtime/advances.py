@@ -1,6 +1,7 @@
-"""The time that tests have added to the age of a cluster's state, with the control `advance`.
+"""Tracks the time that tests have added to the age of a cluster's state with the `advance` control.
 
-No clock moves, so all stored times are real ones. What has a time from before an advance is older by its span.
+No clock is moved, so all stored timestamps are real. Instead, anything with a timestamp from before an advance counts
+as older by that advance's duration.
 """
 
 from __future__ import annotations
@@ -11,7 +12,10 @@ from klamm.tuples import NamedTuple
 
 
 class Advances(NamedTuple):
-    """`times_ms`: the wall time of each advance, ascending. `sums_ms`: the sum of the spans before each, and of all."""
+    """The advances so far. `times_ms` has their wall times in ascending order.
+
+    `sums_ms` has the prefix sums of their durations, starting with 0 and ending with the total.
+    """
 
     times_ms: tuple[int, ...] = ()
     sums_ms: tuple[int, ...] = (0,)
@@ -21,5 +25,5 @@ class Advances(NamedTuple):
         return Advances((*self.times_ms, time_ms), (*self.sums_ms, self.sums_ms[-1] + span_ms))
 
     def added_ms(self, time_ms: int) -> int:
-        """By how much something from that time is older than its time shows."""
+        """Return the total duration of the advances at or after `time_ms`, which is added to the age of that time."""
         return self.sums_ms[-1] - self.sums_ms[bisect_left(self.times_ms, time_ms)]

@@ -10,24 +10,24 @@ from klamm.system import real_time
 
 
 class Timer(Protocol):
-    """A pending call; `cancel` is idempotent and safe after it has run."""
+    """A scheduled callback. `cancel` is idempotent, and safe after the callback has run."""
 
     def cancel(self) -> None: ...
 
 
 class Clock(Protocol):
-    """The time of one node. Wall time can jump; monotonic time never goes back."""
+    """A node's clock. Wall time can jump, but monotonic time never goes back."""
 
     def time_ms(self) -> int:
-        """Wall time in milliseconds since 1970, for records and files."""
+        """Return the wall time in milliseconds since 1970, for records and files."""
         ...
 
     def monotonic_ms(self) -> float:
-        """Milliseconds since an arbitrary point, for deadlines and durations."""
+        """Return milliseconds since an arbitrary point, for deadlines and durations."""
         ...
 
     def call_soon(self, callback: Callable[[], None]) -> Timer:
-        """Run `callback` once in the next turn of the node's event loop, also while time stands still."""
+        """Run `callback` in the next event loop iteration, even if this clock is stopped."""
         ...
 
     def call_later(self, delay_ms: float, callback: Callable[[], None]) -> Timer:
@@ -36,7 +36,7 @@ class Clock(Protocol):
 
 
 class _SystemTime:
-    """The real time, also if a test in this process has frozen Python's."""
+    """Reads the real time, even if a test in this process has frozen Python's clock."""
 
     def time_ms(self) -> int:
         return real_time.time_ns() // 1_000_000
@@ -59,7 +59,7 @@ class SystemClock(_SystemTime):
 
 
 class StoppedClock(_SystemTime):
-    """The system's clocks without an event loop, for commands without timers."""
+    """The system's clocks without timers, for commands that have no event loop."""
 
     def call_soon(self, callback: Callable[[], None]) -> Timer:
         raise RuntimeError("this clock has no event loop")

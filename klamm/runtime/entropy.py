@@ -7,27 +7,27 @@ import random
 from typing import Final, Protocol
 
 _GENERATOR: Final = random.Random()
-"""Not the global one: a test in this process may have seeded that."""
+"""A private generator, because a test in this process may have seeded the global one."""
 
 
 class Entropy(Protocol):
-    """The randomness of one node."""
+    """A node's source of randomness."""
 
     def uuid(self) -> bytes:
-        """A version 4 UUID as 16 bytes, never one that Kafka reserves."""
+        """Return a version 4 UUID as 16 bytes, never one that Kafka reserves."""
         ...
 
     def random(self) -> float:
-        """A float in [0, 1)."""
+        """Return a float in [0, 1)."""
         ...
 
     def randrange(self, stop: int) -> int:
-        """An int in [0, stop)."""
+        """Return an int in [0, stop)."""
         ...
 
 
 def uuid4_bytes(raw: bytes) -> bytes:
-    """`raw` (16 bytes) with the version 4 and variant bits of RFC 9562 set."""
+    """Return the 16 bytes of `raw` with the version 4 and variant bits of RFC 9562 set."""
     b = bytearray(raw)
     b[6] = b[6] & 0x0F | 0x40
     b[8] = b[8] & 0x3F | 0x80
@@ -35,7 +35,7 @@ def uuid4_bytes(raw: bytes) -> bytes:
 
 
 def _starts_with_dash(raw: bytes) -> bool:
-    """Whether the text form begins with '-'. Kafka avoids that because tools would read it as an option."""
+    """Return whether the base64 form begins with '-'. Kafka avoids that because tools would read it as an option."""
     return raw[0] >> 2 == 62
 
 

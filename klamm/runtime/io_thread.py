@@ -1,7 +1,7 @@
-"""Runs slow disk work: on one thread, on several threads with a lane for each log, or in the caller itself.
+"""Runs slow disk I/O off the event loop: on one thread, on a pool with a lane for each log, or inline.
 
-Jobs of one lane run in the order of their submission, and with one thread all jobs do. A job never touches the state of
-a log: it gets copies as arguments, and returns its results on the event loop through `done`.
+Jobs in the same lane run in submission order; with a single thread, all jobs do. A job never touches a log's state: it
+gets copies as arguments, and reports its result on the event loop through `done`.
 """
 
 from __future__ import annotations
@@ -38,22 +38,22 @@ class IoThread(Protocol):
         ...
 
     def close(self) -> None:
-        """`drain`, and stop the thread; a later job starts another."""
+        """Drain the jobs and stop the thread. A later job starts a new one."""
         ...
 
 
 NewIo = Callable[[str, int], IoThread]
-"""Creates an `IoThread` for a node from (name, maximum of threads). Called on the node's event loop."""
+"""A factory that creates an `IoThread` from a name and a maximum thread count. Called on the node's event loop."""
 
 
 def new_thread_io(name: str, threads: int) -> IoThread:
-    """The `NewIo` of real threads, which report the end of jobs to the running event loop."""
+    """Create an `IoThread` with real threads, which report finished jobs to the running event loop."""
     post = asyncio.get_running_loop().call_soon_threadsafe
     return ThreadIo(name, post) if threads == 1 else LanesIo(name, post, threads)
 
 
 class InlineIo:
-    """No thread: `submit` runs the job and its `done`. For simulations, tests and the disk in memory."""
+    """Runs each job and its `done` directly in `submit`. Used by simulations, tests and the in-memory disk."""
 
     is_idle = True
 
@@ -77,28 +77,29 @@ class InlineIo:
 
 
 class _Threads:
-    """Delivers the results of threads to the event loop. `post` schedules a call there, from any thread."""
+    """Base class that delivers job results to the event loop. `post` schedules a callback there from any thread."""
 
     def __init__(self, name: str, post: Callable[[Callable[[], None]], object]) -> None:
         self._name = name
         self._post = post
         self._finished: deque[tuple[Done, Exception | None]] = deque()
         self._unfinished = 0
-        """The jobs whose `done` has not been called."""
+        """The number of jobs whose `done` has not been called yet."""
 
     @property
     def is_idle(self) -> bool:
         return not self._unfinished
 
     def _do(self, work: Work, done: Done) -> None:
-        """On a thread."""
+        """Run a job on a worker thread, and queue its result."""
         error: Exception | None = None
         try:
             work()
         except Exception as caught:
             error = caught
         self._finished.append((done, error))
-        # The error's traceback has this frame, and would keep the buffers of a failed job until a garbage collection.
+        # The error's traceback references this frame, which would keep the job's buffers alive until the next garbage
+        # collection.
         del error, work, done
 
     def _ask_to_deliver(self) -> None:
@@ -109,7 +110,7 @@ class _Threads:
             pass  # The loop is closed: `close` delivers what is left.
 
     def deliver(self) -> None:
-        """Run the `done` calls of the finished jobs. On the event loop."""
+        """Run the `done` callbacks of the finished jobs. Must be called on the event loop."""
         finished = self._finished
         try:
             while finished:
@@ -122,7 +123,7 @@ class _Threads:
 
 
 class ThreadIo(_Threads):
-    """One thread, started with the first job."""
+    """Runs all jobs on a single thread, which starts with the first job."""
 
     def __init__(self, name: str, post: Callable[[Callable[[], None]], object]) -> None:
         super().__init__(name, post)
@@ -151,7 +152,7 @@ class ThreadIo(_Threads):
         self.deliver()
 
     def drain_lane(self, lane: Hashable) -> None:
-        """The same as `drain`, as there is one thread."""
+        """Drain all jobs, because a single thread has no separate lanes."""
         self.drain()
 
     def close(self) -> None:
@@ -162,7 +163,7 @@ class ThreadIo(_Threads):
         self.deliver()
 
     def abandon(self) -> None:
-        """Let the thread end after its jobs, without waiting for it. No job may follow."""
+        """Let the thread exit after its jobs, without waiting for it. No more jobs may be submitted."""
         self._jobs.put(None)
 
 
@@ -171,9 +172,9 @@ def _nothing(_: Exception | None) -> None:
 
 
 class LanesIo(_Threads):
-    """Several threads, for syncs: a file system combines concurrent syncs into one commit.
+    """A thread pool for fsyncs, which a file system can combine into one commit if they run concurrently.
 
-    Threads start when lanes need them. One `post` covers all jobs that finish before it runs.
+    Threads are started on demand. One `post` delivers all jobs that finish before it runs.
     """
 
     def __init__(self, name: str, post: Callable[[Callable[[], None]], object], threads: int) -> None:
@@ -181,7 +182,7 @@ class LanesIo(_Threads):
         self._threads_max = threads
         self._threads: list[threading.Thread] = []
         self._lanes: dict[Hashable, deque[tuple[Work, Done]]] = {}
-        """The jobs of each lane with any; the first one may be running."""
+        """The queued jobs of each non-empty lane. The first job may be running."""
         self._ready: SimpleQueue[tuple[Hashable] | None] = SimpleQueue()
         self._changed = threading.Condition()
         self._is_posted = False
@@ -216,13 +217,13 @@ class LanesIo(_Threads):
                 self._ask_to_deliver()
 
     def _run_one(self, jobs: deque[tuple[Work, Done]]) -> None:
-        # The job is finished before its lane counts as empty, so that `drain` delivers every result.
+        # Remove the job only after it has finished, so that `drain` delivers every result.
         self._do(*jobs[0])
         with self._changed:
             jobs.popleft()
 
     def deliver(self) -> None:
-        """Run the `done` calls of the finished jobs. On the event loop."""
+        """Run the `done` callbacks of the finished jobs. Must be called on the event loop."""
         self._is_posted = False
         super().deliver()
 

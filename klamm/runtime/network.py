@@ -1,4 +1,4 @@
-"""The network of a node: listening and connecting. Simulations and tests can pass their own."""
+"""A node's interface for listening and connecting. Simulations and tests can pass their own implementation."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ class Listening(Protocol):
 
     @property
     def port(self) -> int:
-        """The actual port, also if port 0 was requested."""
+        """The bound port, even if port 0 was requested."""
         ...
 
     async def serve(self) -> None:
-        """Start accepting, after `listen` without `is_serving`. Raises OSError."""
+        """Start accepting connections after `listen(is_serving=False)`. Raises OSError."""
         ...
 
     def pause(self) -> None:
@@ -37,7 +37,7 @@ class Listening(Protocol):
     def resume(self) -> None: ...
 
     async def close(self) -> None:
-        """Stop listening. Existing connections stay."""
+        """Stop listening. Existing connections stay open."""
         ...
 
 
@@ -53,13 +53,10 @@ class Network(Protocol):
         is_serving: bool = True,
         tls: TlsContext | None = None,
     ) -> Listening:
-        """Accept connections, each with a protocol from `factory`. Without `is_serving`, only reserve the port.
+        """Listen on an address, and create a protocol with `factory` for each connection. Raises OSError.
 
-        `tls` returns the context for a new connection; None: connections are not encrypted.
-
-        Each protocol gets `connection_lost`, also if its connection fails before `connection_made`.
-
-        Raises OSError.
+        With `is_serving=False`, the port is only bound. `tls` returns the TLS context for a new connection, or is None
+        for plaintext. Each protocol gets `connection_lost`, even if its connection fails before `connection_made`.
         """
         ...
 
@@ -69,12 +66,12 @@ class Network(Protocol):
 
 
 class TcpNetwork:
-    """TCP with the running event loop. `tls`: for outgoing connections."""
+    """Real TCP on the running event loop. `tls` is the context for outgoing connections."""
 
     backlog = BACKLOG
     tls: ssl.SSLContext | None = None
     held_ports: Collection[int] = ()
-    """Other sockets reserve these for the node, in this process or in its parent."""
+    """Ports that other sockets, in this process or its parent, keep reserved for the node."""
 
     async def listen(
         self,
@@ -112,11 +109,11 @@ def can_outlive_listener(transport: asyncio.BaseTransport | None) -> bool:
 
 @contextlib.contextmanager
 def kept_open(transports: Iterable[asyncio.BaseTransport]) -> Iterator[None]:
-    """Keep the peers of these transports from noticing a close before the end of the block, where that is possible."""
+    """Delay the close of these transports' sockets until the end of the block, where possible, by duplicating them."""
     with contextlib.ExitStack() as copies:
         for transport in filter(can_outlive_listener, transports):
             own = transport.get_extra_info("socket")
-            with contextlib.suppress(OSError):  # it is closed, or no descriptor is free
+            with contextlib.suppress(OSError):  # already closed, or out of descriptors
                 copies.enter_context(keep_from_forks(socket.fromfd(own.fileno(), own.family, own.type)))
         yield
 

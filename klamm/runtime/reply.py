@@ -1,6 +1,6 @@
-"""A result that is pending: passed on by plain calls, so that waiting needs no task and no turn of the event loop.
+"""`Reply`, a lightweight future. It calls its callbacks directly, without a task or another event loop iteration.
 
-Functions that may have to wait return `R | Reply[R]`; `mapped` and `gather` take both.
+Functions that may have to wait return `R | Reply[R]`; `mapped` and `gather` accept both.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _CALLBACK_FAILED: Final = "cannot pass on the result of pending work"
 
 
 class _Callbacks(list[Callable[[Any], None]]):
-    """Several callbacks in place of one."""
+    """A list of callbacks that can be called as one."""
 
     def __call__(self, result: Any) -> None:
         for callback in self:
@@ -32,7 +32,7 @@ class _Callbacks(list[Callable[[Any], None]]):
 
 
 class Reply(Generic[R]):
-    """Resolved once, with a result or an error. An error that is never read is dropped.
+    """A pending result that is resolved once, with a value or an error. An error that is never read is dropped.
 
     Callbacks must not raise. If one does, `resolve` logs the error and returns, because its caller often has more
     replies to resolve.
@@ -64,7 +64,7 @@ class Reply(Generic[R]):
         return self._callback is not None
 
     def then(self, callback: Callable[[R | Exception], None]) -> None:
-        """Call `callback(result or error)` when resolved, which may be now."""
+        """Call `callback(result or error)` when the reply is resolved, or immediately if it already is."""
         if self.is_resolved:
             callback(self._result)
         elif self._callback is None:
@@ -75,7 +75,7 @@ class Reply(Generic[R]):
             self._callback = _Callbacks((self._callback, callback))
 
     def result(self) -> R:
-        """The result of a resolved reply. Raises the error if it was resolved with one."""
+        """Return the result of a resolved reply, or raise its error."""
         assert self.is_resolved, "the reply is still pending"
         if isinstance(self._result, Exception):
             raise self._result
@@ -83,11 +83,11 @@ class Reply(Generic[R]):
 
     @property
     def error(self) -> Exception | None:
-        """The error; None if there is none, or the reply is pending."""
+        """The error, or None if the reply has succeeded or is pending."""
         return self._result if self.is_resolved and isinstance(self._result, Exception) else None
 
     def map(self, shape: Callable[[R], S]) -> Reply[S]:
-        """A reply that resolves with `shape(result)`, or with the error of this one or of `shape`."""
+        """Return a reply that resolves with `shape(result)`, or with the error of this reply or of `shape`."""
         changed: Reply[S] = Reply()
 
         def resolved(result: R | Exception) -> None:
@@ -119,7 +119,7 @@ class Reply(Generic[R]):
         return limited
 
     def future(self) -> asyncio.Future[R]:
-        """The result as a future, for coroutines."""
+        """Return an asyncio future for the result, for use in coroutines."""
         future: asyncio.Future[R] = asyncio.get_running_loop().create_future()
 
         def resolved(result: R | Exception) -> None:
@@ -138,12 +138,12 @@ class Reply(Generic[R]):
 
 
 def mapped(response: R | Reply[R], shape: Callable[[R], S]) -> S | Reply[S]:
-    """`shape` of a response, now or when it is resolved."""
+    """Apply `shape` to a value now, or to a reply's result when it is resolved."""
     return response.map(shape) if isinstance(response, Reply) else shape(response)
 
 
 def gather(responses: Sequence[R | Reply[R]]) -> list[R] | Reply[list[R]]:
-    """All results in order, once the last is resolved. Of several errors the first in order counts."""
+    """Return all results in order, as a reply if any is pending. If several fail, the first in order wins."""
     pending = [response for response in responses if isinstance(response, Reply)]
 
     def results() -> list[R]:

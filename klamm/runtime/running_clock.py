@@ -1,4 +1,7 @@
-"""A clock for nodes that share an event loop: when the loop stalls they all do, so none must count that as silence."""
+"""A clock that skips event loop stalls, for nodes that share a loop.
+
+When the loop stalls, all of its nodes do, so none may conclude that another has timed out.
+"""
 
 from __future__ import annotations
 
@@ -10,17 +13,17 @@ if TYPE_CHECKING:
 
 _TICK_MS: Final = 50.0
 STALL_MS: Final = 100.0
-"""Of the time between two readings of the clock, no more than this counts."""
+"""At most this much of the time between two clock readings is counted."""
 
 
 class RunningClock:
-    """A `Clock` whose monotonic time and timers leave out the time in which its event loop did not run."""
+    """A `Clock` whose monotonic time and timers exclude the time during which its event loop was stalled."""
 
     def __init__(self, real: Clock) -> None:
         self._real = real
         self.time_ms, self.call_soon = real.time_ms, real.call_soon
         self._last = real.monotonic_ms(), 0.0
-        """The last reading in real time, and the time left out until then. One value, as other threads read too."""
+        """The last real reading and the total stalled time. They are one tuple, because other threads read them too."""
         self._tick()
 
     def monotonic_ms(self) -> float:

@@ -19,15 +19,15 @@ R = TypeVar("R")
 
 
 class Runtime:
-    """All work that a node has pending, other than for the network, is here. Used on the node's event loop.
+    """Holds all of a node's pending work except network I/O. Use it only on the node's event loop.
 
-    `clock` is real time: slices of long work, sockets, long polls, retries, commit timeouts, and the liveness of nodes.
-    `kafka_clock` is the time in which Kafka's state ages: sessions of members, transactions, share locks, retention,
-    and the timestamps of records. A test can move or stop it while the cluster keeps running.
+    `clock` is real time. It is used for scheduler time slices, sockets, long polls, retries, commit timeouts and node
+    liveness. `kafka_clock` is the time in which Kafka's state ages: member sessions, transactions, share locks,
+    retention and record timestamps. A test can move or stop `kafka_clock` while the cluster keeps running.
     """
 
     def __init__(self, clock: Clock, kafka_clock: Clock | None = None, new_io: NewIo = new_thread_io) -> None:
-        """`kafka_clock` None: Kafka's time is real time. `new_io` replaces real threads in simulations."""
+        """Create the runtime. `kafka_clock` defaults to `clock`. Simulations pass a `new_io` without real threads."""
         self.clock = clock
         self._kafka_timers: Timers[_KafkaTimer, Callable[[], None]] = Timers(kafka_clock or clock, _call)
         self.kafka_clock = KafkaClock(kafka_clock or clock, self._kafka_timers)
@@ -36,14 +36,14 @@ class Runtime:
         self._all_threads: WeakSet[IoThread] = WeakSet()
         self._threads: dict[str, IoThread] = {}
         self._abandoned: set[str] = set()
-        """The threads that `close` does not wait for."""
+        """The names of the threads that `close` does not wait for."""
         self._is_closed = False
 
     def in_thread(self, work: Callable[[], R], thread: str, *, may_hang: bool = False) -> Reply[R]:
-        """Run `work` off the event loop. The reply resolves on the loop, unless the node has stopped.
+        """Run `work` on the thread named `thread`. The reply resolves on the event loop, unless the node has stopped.
 
-        Each `thread` name is one thread, which runs its work in order: a slow kind of work delays no other kind.
-        `may_hang`: the work waits for another server and touches nothing of the node, so a stop does not wait for it.
+        Each thread runs its work in order, so a slow kind of work does not delay other kinds. Set `may_hang` if the
+        work waits for another server and touches no node state; shutdown then does not wait for it.
         """
         reply: Reply[R] = Reply()
         results: list[R] = []
@@ -66,20 +66,21 @@ class Runtime:
         return reply
 
     def new_io(self, name: str, threads: int) -> IoThread:
-        """Threads for disk work, whose jobs must not be dropped: their owner drains and closes them."""
+        """Create threads for disk I/O. Their jobs must not be dropped, so the caller has to drain and close them."""
         io = self._new_io(name, threads)
         self._all_threads.add(io)
         return io
 
     def idle(self) -> bool:
-        """Whether the node has nothing to do until a request arrives or time passes.
+        """Return whether the node has nothing to do until a request arrives or time passes.
 
-        False while a step is ready, a thread has work or an undelivered result, or a timer in Kafka's time is due.
+        It is not idle while a step is ready, a thread has work or an undelivered result, or a `kafka_clock` timer is
+        due.
         """
         return self.steps.is_idle and all(io.is_idle for io in self._all_threads) and not self._kafka_timers.has_due()
 
     def close(self) -> None:
-        """Drop all steps, Kafka's timers and the work of `in_thread`. Waits for work that is running."""
+        """Drop all steps, `kafka_clock` timers and queued `in_thread` work, and wait for running work."""
         self._is_closed = True
         self.steps.close()
         self._kafka_timers.close()
@@ -91,7 +92,7 @@ class Runtime:
 
 
 class KafkaClock:
-    """The time of `source`, with timers in a queue that the runtime can inspect."""
+    """A clock that reads the time from `source`, and keeps its timers in a queue that the runtime can inspect."""
 
     def __init__(self, source: Clock, timers: Timers[_KafkaTimer, Callable[[], None]]) -> None:
         self.time_ms, self.monotonic_ms = source.time_ms, source.monotonic_ms
@@ -99,7 +100,7 @@ class KafkaClock:
         self.advances = Advances()
 
     def age_ms(self, time_ms: int) -> int:
-        """The age of state that a broker has given this wall time, with what tests have added since."""
+        """Return the age of a wall time that a broker has stored, including the time that tests have added since."""
         age_ms = self.time_ms() - time_ms
         return age_ms + self.advances.added_ms(time_ms) if self.advances.times_ms else age_ms
 

@@ -1,7 +1,7 @@
-"""The scheduler of a node: executes long work in short steps, so that it does not block requests and heartbeats.
+"""A node's cooperative scheduler. It runs long work in short steps, so that requests and heartbeats are not blocked.
 
-`Work` is a generator. The code between two yields is a step, and should take at most about 0.2 ms. It can yield a Reply
-to get its result. Works take turns; those in a `Lane` run one after the other.
+`Work` is a generator. The code between two yields is a step, and should take at most about 0.2 ms. A step can yield a
+Reply to wait for its result. Generators are interleaved round-robin, except that those in a `Lane` run sequentially.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ Work = Generator[Any, Any, R]
 _logger = logging.getLogger(__name__)
 
 MS_PER_TURN: Final = 8.0
-"""After this time, the next step waits for the next turn of the event loop."""
+"""The scheduler's time slice per event loop iteration."""
 LANE_STEPS: Final = 32
 LANE_MS: Final = 8.0
-"""The limits of a lane in one turn. Time counts too, as a step may wait for a busy disk."""
+"""A lane's limits per event loop iteration. There is a time limit too, because a step may block on a busy disk."""
 
 
 class Scheduler:
-    """Executes the work of one node: the first step at once, further steps of all works in turn."""
+    """Runs a node's `Work` generators: the first step immediately, and further steps round-robin."""
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
@@ -43,9 +43,9 @@ class Scheduler:
         self.is_closed = False
 
     def begin(self, work: Work[R], scope: Scope | None = None) -> R | Reply[R]:
-        """Execute the first step. Returns the result if the work is done, or raises its exception; else a reply.
+        """Run the first step. If the work finishes, return its result or raise its exception; otherwise return a reply.
 
-        The exception of a later step is logged if nothing waits for the reply.
+        An exception from a later step is logged if nothing waits for the reply.
         """
         try:
             waits_for = next(work)
@@ -61,13 +61,13 @@ class Scheduler:
         return not (self._ready or self._next_turn or self._is_in_turn)
 
     def queue(self, step: Callable[[], None]) -> None:
-        """Execute `step` after those that are ready."""
+        """Run `step` after the steps that are already queued."""
         if not self.is_closed:
             self._ready.append(step)
             self._schedule()
 
     def queue_for_next_turn(self, step: Callable[[], None]) -> None:
-        """The same, but the event loop runs first."""
+        """Queue `step` for the next event loop iteration."""
         if not self.is_closed:
             self._next_turn.append(step)
             self._schedule()
@@ -101,14 +101,14 @@ class Scheduler:
 
 
 class Scope:
-    """The work of an owner that may stop before its node does, such as a service."""
+    """Groups the work of an owner that may stop before its node does, such as a service."""
 
     def __init__(self, steps: Scheduler) -> None:
         self._steps = steps
         self.is_closed = False
 
     def begin(self, work: Work[R]) -> R | Reply[R]:
-        """See `Scheduler.begin`."""
+        """Start work like `Scheduler.begin`, but abandon it when this scope is closed."""
         return self._steps.begin(work, self)
 
     def close(self) -> None:
@@ -117,7 +117,7 @@ class Scope:
 
 
 class _Long(Generic[R]):
-    """Work with more than one step."""
+    """A `Work` generator that needs more than one step."""
 
     __slots__ = ("reply", "scope", "steps", "work")
 
@@ -145,25 +145,26 @@ class _Long(Generic[R]):
         elif waits_for.is_resolved:
             waits_for.then(lambda result: self.steps.queue(partial(self.step, result)))
         else:
-            waits_for.then(self.step)  # the step after a wait is executed at once, like the first one
+            waits_for.then(self.step)  # the step after a wait runs immediately, like the first one
 
 
 class Lane:
-    """Executes works without a result one after the other, such as the changes of the metadata.
+    """Runs generators sequentially, for example to apply metadata changes in order. They have no result.
 
-    A work of at most `LANE_STEPS` steps and `LANE_MS` is done at once, unless earlier work is unfinished. If it
-    yields a reply, the lane waits for it. Its exception goes to the caller or the event loop; later works continue.
+    A generator that needs at most `LANE_STEPS` steps and `LANE_MS` completes immediately, unless earlier ones are
+    unfinished. If it yields a reply, the lane waits for that. Its exception propagates to the caller or the event loop,
+    and later generators still run.
     """
 
     def __init__(self, steps: Scheduler) -> None:
         self._steps = steps
         self._works: deque[Iterator[Reply[None] | None]] = deque()
         self._is_active = False
-        """Steps are running, queued, or waiting for a reply."""
+        """Whether steps are running, queued, or waiting for a reply."""
 
     @property
     def is_idle(self) -> bool:
-        """Whether everything is done."""
+        """Whether all work in the lane has finished."""
         return not self._works
 
     def do(self, work: Iterator[Reply[None] | None]) -> None:
@@ -172,7 +173,7 @@ class Lane:
             self._run()
 
     def drained(self) -> Reply[None]:
-        """Resolves when the work that is in the lane now has been done."""
+        """Return a reply that resolves when the work that is now in the lane has finished."""
         reply: Reply[None] = Reply()
 
         def work() -> Iterator[None]:
@@ -204,7 +205,7 @@ class Lane:
                 waits_for.then(lambda _: self._steps.queue_for_next_turn(self._run))
 
     def _run_steps(self) -> Reply[None] | None:
-        """Returns the reply that the next step waits for."""
+        """Run steps up to the lane's limits. Returns the reply that the next step waits for, if any."""
         works, now_ms = self._works, self._steps.clock.monotonic_ms
         end_ms = now_ms() + LANE_MS
         for _ in range(LANE_STEPS):
@@ -221,7 +222,7 @@ class Lane:
 
 
 class Pace:
-    """Counts small pieces of work: `if pace.is_over(): yield` ends a step after `pieces`."""
+    """Tells a loop when to yield: `if pace.is_over(): yield` ends a step every `pieces` iterations."""
 
     __slots__ = ("_done", "_pieces")
 
@@ -242,7 +243,7 @@ def in_parts(items: Iterable[R], size: int) -> Generator[list[R], None, None]:
 
 
 def resumed(work: Work[R], waits_for: Any, do: Callable[[Callable[[], Any]], Any] = operator.call) -> Work[R]:
-    """The remaining work after a first step that yielded `waits_for`. `do(step)` executes each further step."""
+    """Continue `work` after a first step that yielded `waits_for`. Each further step runs through `do(step)`."""
     while True:
         try:
             result = yield waits_for
@@ -257,7 +258,7 @@ def resumed(work: Work[R], waits_for: Any, do: Callable[[Callable[[], Any]], Any
 
 
 def waited(response: R | Reply[R]) -> Work[R]:
-    """The response, once it is there."""
+    """Return a value directly, or wait for a reply's result. Use it with `yield from`."""
     return (yield response) if isinstance(response, Reply) else response
 
 

@@ -15,10 +15,10 @@ _logger = logging.getLogger(__name__)
 def spawn(
     work: Coroutine[Any, Any, R], purpose: str, on_failure: Callable[[Exception], object] | None = None
 ) -> asyncio.Task[R]:
-    """Start a task that nobody awaits. The caller keeps the task, and cancels it when it stops.
+    """Start a task that nobody awaits. The caller must keep a reference to it, and cancel it on shutdown.
 
     If `work` raises, the error is logged as "cannot PURPOSE", and `on_failure(error)` is called so that it can fail
-    whoever depends on the task. A cancellation is not a failure. For example:
+    whatever depends on the task. A cancellation is not a failure. For example:
 
         self._connecting = spawn(self._connect(), "connect to the controller", reply.resolve)
     """

@@ -1,4 +1,4 @@
-"""A queue of timers by key: thousands of them need one timer of the clock."""
+"""A heap of keyed timers, which multiplexes thousands of timers onto a single clock timer."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
 
 _EARLY_MS: Final = 0.5
-"""Clocks call a little too early, as event loops round times."""
+"""Event loops round times, so a callback can run this much too early."""
 _STALE_MIN: Final = 64
 _NOWHERE: Final = math.inf
-"""The place in the queue of timers that are cancelled, or have fired."""
+"""The `queued_ms` of a timer that was cancelled or has fired."""
 
 
 class _Entry(Generic[K, V]):
-    """A timer that has been set. Its place in the queue may be an earlier one: it is moved when that time comes."""
+    """A timer. It may be queued earlier than `due_ms`, and is then requeued when that earlier time comes."""
 
     __slots__ = ("due_ms", "key", "queued_ms", "value")
 
@@ -31,7 +31,7 @@ class _Entry(Generic[K, V]):
 
 
 class Timers(Generic[K, V]):
-    """Calls `fire(key, value)` for each timer when it is due, one in a turn of the event loop."""
+    """Calls `fire(key, value)` for each timer when it is due, one per event loop iteration."""
 
     def __init__(self, clock: Clock, fire: Callable[[K, V], None]) -> None:
         self._clock, self._fire = clock, fire
@@ -42,7 +42,10 @@ class Timers(Generic[K, V]):
         self._wake_ms = math.inf
 
     def set(self, key: K, delay_ms: float, value: V) -> None:
-        """Replaces a timer with the same key. That is cheap, as a session is extended with each heartbeat."""
+        """Set or replace the timer for `key`.
+
+        Postponing one is O(1), which matters as each heartbeat extends a session.
+        """
         entry = self._entries.get(key)
         if entry is None:
             entry = self._entries[key] = _Entry(key, value)
@@ -64,12 +67,12 @@ class Timers(Generic[K, V]):
             heapify(self._queue)
 
     def delays_ms(self) -> dict[K, float]:
-        """The time until each timer is due."""
+        """Return the time until each timer is due."""
         now_ms = self._clock.monotonic_ms()
         return {key: entry.due_ms - now_ms for key, entry in self._entries.items()}
 
     def hasten(self, key: K, by_ms: float) -> None:
-        """Make a timer due earlier, if it is set. Those that become overdue keep their order."""
+        """Make a timer due `by_ms` earlier, if it is set. Timers that become overdue keep their order."""
         if (entry := self._entries.get(key)) is not None:
             entry.due_ms -= by_ms
             if entry.due_ms < entry.queued_ms:
@@ -80,7 +83,7 @@ class Timers(Generic[K, V]):
         return len(self._entries)
 
     def has_due(self) -> bool:
-        """Whether a timer is due and has not fired yet."""
+        """Return whether a timer is due and has not fired yet."""
         due_ms, queue = self._clock.monotonic_ms() + _EARLY_MS, self._queue
         while queue and queue[0][0] <= due_ms:
             queued_ms, _, entry = queue[0]
@@ -119,7 +122,7 @@ class Timers(Generic[K, V]):
         return entry
 
     def _wake_later(self) -> None:
-        """Have the clock call for the first timer in the queue."""
+        """Schedule the clock timer for the first entry in the queue."""
         if self._queue and self._queue[0][0] < self._wake_ms:
             if self._wake is not None:
                 self._wake.cancel()

@@ -1,5 +1,5 @@
-"""What klamm needs of the operating system. No other package makes a call that only some systems have.
+"""Operating system access. No other package makes platform-specific calls.
 
 Begin with `calls.py`, the interface for files, locks, limits and signals, which `posix.py` and `windows.py` implement.
-`tcp.py` and `stream.py` have the sockets, and `descriptors.py` keeps file descriptors free for the log.
+`tcp.py` and `stream.py` handle sockets, and `descriptors.py` reserves file descriptors for the log.
 """

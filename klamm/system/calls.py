@@ -1,7 +1,7 @@
-"""The calls that differ between operating systems, named by purpose. `SYSTEM` has those of this one.
+"""The interface for calls that differ between operating systems. `SYSTEM` is the implementation for this one.
 
 Each implementation is a module with these functions: `posix.py` for Linux, macOS and the BSDs, and `windows.py`.
-Failures are OSError.
+Failures raise OSError.
 """
 
 from __future__ import annotations
@@ -19,24 +19,24 @@ if TYPE_CHECKING:
 
 
 class System(Protocol):
-    """What an implementation provides."""
+    """The functions that each platform module provides."""
 
     # -- files --
 
     def native_path(self, path: str, is_tree: bool = False, /) -> str:
-        """The form of a path for Python's functions, also if it is long or has a name that the system reserves.
+        """Convert a path so that Python's functions accept it, even if it is long or has a reserved name.
 
-        `is_tree`: also for all paths below it.
+        With `is_tree`, the result also works as a prefix of all paths below it.
         """
 
     def open_file(self, path: str, flags: int, mode: int, /) -> int:
-        """Like `os.open`. The file can be renamed and removed while it is open, and children do not inherit it."""
+        """Open a file like `os.open`. It can be renamed and removed while open, and children do not inherit it."""
 
     def read_at(self, fd: int, size: int, position: int, /) -> bytes:
         """Read up to `size` bytes. Several threads may use one descriptor."""
 
     def write_at(self, fd: int, data: bytes | bytearray | memoryview, position: int, /) -> int:
-        """Returns how many bytes were written, which may be only a part."""
+        """Write at `position`, and return the number of bytes written, which may be fewer than requested."""
 
     def truncate_file(self, fd: int, size: int, /) -> None: ...
 
@@ -44,95 +44,95 @@ class System(Protocol):
         """Extend a file with zeros, and reserve the space if the file system can."""
 
     def map_file(self, fd: int, size: int, /) -> mmap.mmap:
-        """A read-only mapping that stays valid after the file is closed or removed. ENODEV if there is none."""
+        """Map a file read-only. The mapping survives closing or removing the file. Raises ENODEV if unsupported."""
 
     def protect_file(self, path: str, /) -> None:
         """Make a file read-only."""
 
     def sync_file(self, fd: int, /) -> None:
-        """Return when the content would survive a power cut."""
+        """Flush a file to disk, so that its content survives a power failure."""
 
     def sync_directory(self, path: str, /) -> None:
-        """The same for the names in a directory, if its file system can."""
+        """Flush a directory's entries to disk, if the file system supports that."""
 
     def lock_file(self, fd: int, /) -> bool:
-        """Take the lock with which Kafka claims a directory. False if another process holds it."""
+        """Take the lock with which Kafka claims a log directory. Returns False if another process holds it."""
 
     def unlock_file(self, fd: int, /) -> None: ...
 
     def is_locked(self, fd: int, /) -> bool:
-        """Whether another process holds that lock. No other process is refused because of this call."""
+        """Return whether another process holds the file's lock, without making any other process's `lock_file` fail."""
 
     # -- memory, sockets and limits --
 
     def reserve_memory(self, size: int, /) -> mmap.mmap:
-        """A writable buffer in which only the pages that are written to use memory."""
+        """Return a writable buffer whose pages only use memory once they are written to."""
 
     def peak_memory(self) -> int:
-        """The most bytes that this process has had resident."""
+        """Return this process's peak resident set size in bytes."""
 
     def machine_memory(self) -> int:
-        """The bytes of physical memory."""
+        """Return the size of the physical memory in bytes."""
 
     def prepare_binding(self, unbound: socket.socket, is_shared: bool, /) -> None:
-        """Let a socket take a port that has only closing connections left, but not one that a server listens on.
+        """Set socket options so that it can bind a port with only closing connections, but not one that is listening.
 
-        Sockets with `is_shared` can have one port together.
+        Sockets with `is_shared` can bind the same port.
         """
 
     def descriptor_limit(self) -> int:
-        """How many files and sockets this process may have open."""
+        """Return how many files and sockets this process may have open (the soft limit)."""
 
     def highest_descriptor_limit(self) -> int:
-        """How far this process may raise that number."""
+        """Return the hard limit for open files and sockets."""
 
     def set_descriptor_limit(self, limit: int, /) -> bool:
-        """False if the system refuses."""
+        """Set the soft limit for open files and sockets. Returns False if the system refuses."""
 
     # -- processes --
 
     STOP_SIGNALS: Sequence[int]
-    """The signals that ask a process to end, besides that of Ctrl-C."""
+    """The signals that ask a process to exit, other than SIGINT."""
 
     def on_stop(
         self, loop: asyncio.AbstractEventLoop, stop: Callable[[], None], interrupt: Callable[[], None], /
     ) -> None:
-        """Call `stop` when this process is asked to end or its terminal is closed, and `interrupt` for Ctrl-C."""
+        """Call `stop` when this process is asked to exit or its terminal is closed, and `interrupt` on Ctrl-C."""
 
     def on_user_signal(self, loop: asyncio.AbstractEventLoop, callback: Callable[[], object], /) -> None:
-        """Call `callback` for SIGUSR1, or what stands for it."""
+        """Call `callback` on SIGUSR1, or on its Windows substitute."""
 
     def on_break_key(self, loop: asyncio.AbstractEventLoop, callback: Callable[[], object], /) -> None:
-        """After `on_stop`: Ctrl-Break calls `callback` instead. Only Windows has it, where users send no signals."""
+        """Make Ctrl-Break call `callback` instead of the `on_stop` handler. Only on Windows, which lacks SIGUSR1."""
 
     def send_user_signal(self, pid: int, /) -> None:
-        """Have another process call the callback of its `on_user_signal`."""
+        """Trigger the `on_user_signal` callback of another process."""
 
     def spawn_python(
         self, arguments: Sequence[str], environment: Mapping[str, str], stderr: int | None = None, /
     ) -> subprocess.Popen[bytes]:
-        """Start this Python with pipes for its standard input and output. The terminal's signals do not reach it."""
+        """Start this Python interpreter with pipes for stdin and stdout. The terminal's signals do not reach it."""
 
     def resume(self, child: subprocess.Popen[bytes], /) -> None:
         """Let a child continue if a signal has suspended it."""
 
     def watch_pipe(self, loop: asyncio.AbstractEventLoop, fd: int, on_data: Callable[[bytes], None], /) -> None:
-        """Call `on_data` in the event loop with what a pipe has, and at its end with no bytes."""
+        """Call `on_data` on the event loop with the data read from a pipe, and with b"" at EOF."""
 
     def wait_readable(self, pipe: IO[bytes], seconds: float, /) -> bool:
-        """Wait until a pipe has data or has ended. False after `seconds`."""
+        """Wait until a pipe has data or is at EOF. Returns False after `seconds`."""
 
     def disable_sigpipe(self, own: socket.socket, /) -> None:
         """Keep a socket from raising SIGPIPE on macOS, where `without_sigpipe` has no effect."""
 
     def without_sigpipe(self) -> AbstractContextManager[None]:
-        """Make a write to a closed connection or pipe fail with EPIPE, whatever the program's action for SIGPIPE is.
+        """Make writes to a closed connection or pipe fail with EPIPE, regardless of the program's SIGPIPE handler.
 
         This applies to the calling thread until the block ends, and to the threads that it starts.
         """
 
     def has_parent(self, pid: int, /) -> bool:
-        """Whether the process `pid`, which has started this one, is still running."""
+        """Return whether this process's parent `pid` is still running."""
 
 
 SYSTEM: System

@@ -1,4 +1,4 @@
-"""Python's garbage collector, which belongs to the whole process."""
+"""Pauses Python's garbage collector, which affects the whole process."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 @contextmanager
 def collector_paused() -> Iterator[None]:
-    """For a block whose objects all stay alive, such as imports: the collector would visit them again and again."""
+    """Disable garbage collection during a block that only creates long-lived objects, such as imports."""
     was_enabled = gc.isenabled()
     gc.disable()
     try:

@@ -1,7 +1,7 @@
-"""The limit of file descriptors, and a reserve for files: connections must not use up what logs and syncs need.
+"""Raises the file descriptor limit, and reserves descriptors so that connections cannot starve logs and syncs.
 
-Without free descriptors the disk is still healthy: the next file gets a reserved descriptor, and closing a file refills
-the reserve. If the reserve is empty too, threads other than the event loop wait for a while.
+Running out of descriptors is not a disk failure. The next file gets a reserved descriptor, and closing a file refills
+the reserve. If the reserve is empty too, threads other than the event loop wait and retry.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from klamm.system.calls import SYSTEM
 T = TypeVar("T")
 
 USEFUL_MAX: Final = 1 << 20
-"""A higher limit has no use, and makes programs slow that iterate over all possible descriptors."""
+"""A higher limit is useless, and slows down programs that iterate over all possible descriptors."""
 OPEN_MAX: Final = 10_240
-"""The limit that every macOS allows. It may refuse a higher one although the hard limit is infinite."""
+"""The limit that every macOS allows. macOS may refuse a higher one even if the hard limit is infinite."""
 _RESERVE_MAX: Final = 32
 _PAUSE_S: Final = 0.05
 _PAUSES_MAX: Final = 200
@@ -37,12 +37,15 @@ def raise_descriptor_limit(up_to: int = USEFUL_MAX) -> None:
 
 
 def is_short(error: BaseException | None) -> bool:
-    """Whether an error means that no file descriptor is free, in this process or on this machine."""
+    """Return whether an error means that the process or the machine is out of file descriptors."""
     return isinstance(error, OSError) and error.errno in (errno.EMFILE, errno.ENFILE)
 
 
 class Descriptors:
-    """Opens and closes files. There is no reserve before the first call of `reserve`."""
+    """Opens and closes files, falling back on a reserve of descriptors.
+
+    The reserve is empty until `reserve` is called.
+    """
 
     def __init__(self) -> None:
         self._count = self._loans = 0
@@ -85,11 +88,11 @@ class Descriptors:
             pass  # closing files refills the reserve
 
     def open(self, path: str, flags: int, mode: int = 0o644) -> int:
-        """Like `os.open`."""
+        """Open a file like `os.open`, using the reserve if necessary."""
         return self._do(lambda: SYSTEM.open_file(path, flags, mode))
 
     def use(self, call: Callable[[], T]) -> T:
-        """Returns the result of a call that opens and closes files itself."""
+        """Run `call`, which opens and closes files itself, using the reserve if necessary. Returns its result."""
         result = self._do(call)
         if len(self._spares) < self._count:
             with self._lock:
@@ -98,7 +101,7 @@ class Descriptors:
 
     @contextmanager
     def lend(self) -> Iterator[None]:
-        """Free the reserve for a block that cannot be repeated. All of it, as other threads open files meanwhile."""
+        """Free the whole reserve during a block that cannot be retried. Other threads may use some of it meanwhile."""
         with self._lock:
             self._loans += 1
             while self._spares:
@@ -112,9 +115,7 @@ class Descriptors:
                     self._fill()
 
     def _do(self, call: Callable[[], T]) -> T:
-        """Returns the result of a call that needs a descriptor. Raises OSError, and EMFILE only if the reserve does not
-        help.
-        """
+        """Run `call`, and retry with reserved descriptors if none is free. Raises EMFILE only if those do not help."""
         pauses = 0
         while True:
             try:
@@ -124,7 +125,7 @@ class Descriptors:
                     raise
                 if self._release():
                     continue
-                # The event loop must not wait: it may be the one that has to close connections.
+                # The event loop must not wait, because it may be the one that has to close connections.
                 if pauses == _PAUSES_MAX or asyncio._get_running_loop() is not None:
                     raise
             pauses += 1
@@ -149,10 +150,10 @@ class Descriptors:
 
 
 DESCRIPTORS: Final = Descriptors()
-"""One per process, as the limit of file descriptors applies to the process, with all the nodes in it."""
+"""The only instance, because the descriptor limit applies to the whole process and all nodes in it."""
 importing: Final = DESCRIPTORS.lend
-"""Every import gets the reserve if it needs it (`find_spec`), but another thread may refill the reserve first.
+"""A context manager for imports that a running node cannot retry.
 
-`with importing():` prevents that, for imports that a running node cannot repeat. It takes up to 64 system calls, so
-keep it off the path of ordinary requests.
+`find_spec` frees the reserve for any import that needs it, but another thread may refill it first. `with importing():`
+prevents that. It takes up to 64 system calls, so keep it off the path of ordinary requests.
 """

@@ -1,7 +1,7 @@
-"""A program that outlives the process that starts it.
+"""Starts a detached program that outlives its parent.
 
-Its output file shows whether it runs: the program holds the file from its first moment to its last. A stored process id
-could be missing after a kill, or belong to another program by now. Failures are OSError.
+The program locks its output file for its whole lifetime, which shows whether it is running. A stored process id could
+be missing after a kill, or be reused by another program. Failures raise OSError.
 """
 
 from __future__ import annotations
@@ -18,7 +18,10 @@ if sys.platform != "win32":
 
 
 def start(commands: Sequence[Sequence[str]], output: Path, pid_file: Path, environment: Mapping[str, str]) -> None:
-    """Run the commands in order while they succeed, unless an earlier call's still run. The last one is the program."""
+    """Run the commands in order, detached, stopping at the first failure. The last is the long-running program.
+
+    Does nothing if the commands of an earlier call are still running.
+    """
     if is_running(output):
         return
     arguments = [sys.executable, "-I", __file__, str(pid_file), json.dumps(commands)]

@@ -1,10 +1,10 @@
-"""Sizes and times as people read them."""
+"""Formats sizes and durations for humans."""
 
 from __future__ import annotations
 
 
 def size_text(size: int) -> str:
-    """A size with its unit."""
+    """Format a size in bytes, such as "512 bytes" or "20 MB"."""
     value, units = float(size), ["bytes", "KB", "MB", "GB"]
     while value >= 10_000 and len(units) > 1:
         value /= 1024
@@ -13,7 +13,7 @@ def size_text(size: int) -> str:
 
 
 def duration_text(seconds: float) -> str:
-    """A time with its unit, at least one second."""
+    """Format a duration, such as "45 s" or "3 min". The minimum is "1 s"."""
     if seconds < 120:
         return f"{max(seconds, 1):.0f} s"
     return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.1f} h"

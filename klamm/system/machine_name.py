@@ -1,4 +1,4 @@
-"""The name by which other machines know this one. Both functions can block while they ask a name server."""
+"""Finds the host name under which other machines can reach this one. Both functions can block on DNS."""
 
 from __future__ import annotations
 

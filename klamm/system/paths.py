@@ -1,4 +1,4 @@
-"""Inside klamm, the paths of data directories are absolute, and "/" separates their parts, also on Windows."""
+"""Path conversions. Inside klamm, data directory paths are absolute and use "/" as the separator, even on Windows."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ import os
 
 
 def absolute(path: str) -> str:
-    """A user's path in that form."""
+    """Make a path absolute, with "/" as the separator."""
     return os.path.abspath(path).replace(os.sep, "/")
 
 
 def of_file_url(url: str) -> str:
-    """The path of a `file:` URL. As in Java, it may be relative, and its slashes may be missing or doubled."""
+    """Return the path of a `file:` URL. As in Java, it may be relative, and its slashes may be missing or doubled."""
     from urllib.parse import unquote
 
     path = unquote(url[len("file:") :].removeprefix("//localhost").removeprefix("//"))

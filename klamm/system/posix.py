@@ -1,4 +1,4 @@
-"""The calls of `calls.py` on Linux, macOS and the BSDs."""
+"""Implements the interface in `calls.py` for Linux, macOS and the BSDs."""
 
 from __future__ import annotations
 
@@ -29,15 +29,15 @@ _FLOCK_TYPE_AT: Final = 20 if sys.platform.startswith(("darwin", "freebsd", "ope
 _SO_NOSIGPIPE: Final = 0x1022  # on macOS; the socket module lacks it
 _INT16: Final = struct.Struct("h")
 _UNSUPPORTED: Final = frozenset({errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.ENOSYS})
-"""The errors of a system or file system that does not have an operation."""
+"""The errors that mean the system or file system does not support an operation."""
 
-# Without a wrapper, as each Produce and Fetch calls them.
+# These have no wrapper, because every Produce and Fetch calls them.
 read_at = os.pread
 write_at = os.pwrite
 truncate_file = os.ftruncate
 
 _HANG_UP: Final = () if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN else (signal.SIGHUP,)
-"""`nohup` has a program ignore it."""
+"""SIGHUP, unless it is ignored, as under `nohup`."""
 STOP_SIGNALS: Sequence[int] = (signal.SIGTERM, *_HANG_UP)
 
 
@@ -64,7 +64,7 @@ def protect_file(path: str) -> None:
 
 
 def sync_file(fd: int) -> None:
-    """On macOS, fsync leaves the data in the drive's cache; F_FULLFSYNC flushes that too."""
+    """Flush a file to disk. On macOS this needs F_FULLFSYNC, because fsync leaves the data in the drive's cache."""
     full = getattr(fcntl, "F_FULLFSYNC", None)
     if full is None or not _if_supported(fcntl.fcntl, fd, full):
         os.fsync(fd)
@@ -79,7 +79,7 @@ def sync_directory(path: str) -> None:
 
 
 def _if_supported(operation: Callable[..., object], *arguments: object) -> bool:
-    """Call `operation`; False if the system or the file system does not have it."""
+    """Call `operation`, and return False if the system or file system does not support it."""
     try:
         operation(*arguments)
     except OSError as error:
@@ -109,11 +109,11 @@ def is_locked(fd: int) -> bool:
 
 
 def _set_lock(fd: int, *, is_locked: bool) -> None:
-    """Take or release a lock that conflicts with the JVM's POSIX lock, and belongs to the open file.
+    """Take or release a lock that belongs to the open file and conflicts with the JVM's POSIX lock.
 
-    A POSIX lock belongs to the process, which loses it when it closes any descriptor of the file, as a test does that
-    copies its data directory. So it is only the fallback. On macOS and the BSDs `flock` conflicts with POSIX locks; on
-    Linux it does not.
+    A POSIX lock is only the fallback, because the process loses it when it closes any descriptor of the file, for
+    example when a test copies its data directory. On macOS and the BSDs, `flock` conflicts with POSIX locks. On Linux
+    it does not, so an OFD lock is used.
     """
     how = fcntl.LOCK_EX | fcntl.LOCK_NB if is_locked else fcntl.LOCK_UN
     if sys.platform == "linux":
@@ -126,7 +126,7 @@ def _set_lock(fd: int, *, is_locked: bool) -> None:
 
 
 def _whole_file(lock_type: int) -> bytes:
-    """A `struct flock`."""
+    """Build a `struct flock` that covers the whole file."""
     request = bytearray(_FLOCK_BYTES)
     _INT16.pack_into(request, _FLOCK_TYPE_AT, lock_type)
     return bytes(request)
@@ -181,7 +181,7 @@ def on_user_signal(loop: asyncio.AbstractEventLoop, callback: Callable[[], objec
 
 
 def on_break_key(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
-    """Nothing: terminals have no such key."""
+    """Do nothing, because POSIX terminals have no Ctrl-Break."""
 
 
 def send_user_signal(pid: int) -> None:
@@ -229,7 +229,7 @@ def disable_sigpipe(own: socket.socket) -> None:
 
 @contextmanager
 def without_sigpipe() -> Iterator[None]:
-    if sys.platform == "darwin":  # it signals the process, so blocking the signal in one thread has no effect
+    if sys.platform == "darwin":  # macOS signals the whole process, so blocking it per thread is useless
         yield
     else:
         former = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGPIPE])

@@ -1,7 +1,7 @@
 """Signals, child processes and the pipe to the parent process.
 
-A pipe closes when the parent ends, also if it is killed: the system closes its descriptors. Reading such a pipe also
-notices a parent that ended before klamm began to watch.
+The pipe closes when the parent exits, even if it is killed. Reading the pipe also detects a parent that exited before
+klamm began to watch.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ log = logging.getLogger(__name__)
 
 STANDARD_INPUT: Final = 0
 STOPPED_BEFORE_ITS_HANDLER: Final = -signal.SIGTERM
-"""The exit status of a process that was asked to stop before it had called `on_stop`."""
+"""The exit status of a process that received SIGTERM before it had called `on_stop`."""
 _COMMAND_BYTES_MAX: Final = 1 << 16
 
 
@@ -32,23 +32,23 @@ _COMMAND_BYTES_MAX: Final = 1 << 16
 
 
 def on_stop(stop: Callable[[], None], interrupt: Callable[[], None] | None = None) -> None:
-    """Call `stop` in the running event loop when the system asks this process to end, and `interrupt` for Ctrl-C."""
+    """Call `stop` on the running event loop when this process is asked to exit, and `interrupt` on Ctrl-C."""
     SYSTEM.on_stop(asyncio.get_running_loop(), stop, interrupt or stop)
 
 
 def interrupt_on_stop() -> None:
-    """For a program without an event loop: a request to stop raises KeyboardInterrupt, as Ctrl-C does."""
+    """Make stop signals raise KeyboardInterrupt like Ctrl-C, for programs without an event loop."""
     for number in SYSTEM.STOP_SIGNALS:
         signal.signal(number, signal.default_int_handler)
 
 
 def on_user_signal(callback: Callable[[], object]) -> None:
-    """Call `callback` in the running event loop for `SYSTEM.send_user_signal`."""
+    """Call `callback` on the running event loop when another process calls `SYSTEM.send_user_signal`."""
     SYSTEM.on_user_signal(asyncio.get_running_loop(), callback)
 
 
 def has_parent_pipe() -> bool:
-    """Whether the standard input is a pipe or a socket. Anything else does not close with the parent."""
+    """Return whether stdin is a pipe or a socket. Other kinds of stdin are not closed when the parent exits."""
     try:
         mode = os.fstat(STANDARD_INPUT).st_mode
     except OSError:
@@ -63,9 +63,9 @@ def watch_parent(
     *,
     line_bytes_max: int | None = _COMMAND_BYTES_MAX,
 ) -> None:
-    """Pass on each line of the parent's pipe, and at last its end, in the running event loop.
+    """Call `on_line` for each line from the parent's pipe, and `on_closed` at EOF, on the running event loop.
 
-    A line longer than `line_bytes_max` is dropped whole, with a warning. None means no limit.
+    A line longer than `line_bytes_max` is dropped with a warning. None means no limit.
     """
     pieces: list[bytes] = []
     size = 0
@@ -96,21 +96,21 @@ def watch_parent(
 
 
 def take_standard_output() -> TextIO:
-    """The standard output for the caller alone. What other code prints goes to the standard error from now on."""
+    """Return a private copy of stdout, and redirect everything that other code prints to stderr."""
     own = os.dup(1)
     os.dup2(2, 1)
     return open(own, "w", encoding="utf-8")
 
 
-# -- its children --
+# -- child processes --
 
 
 class ChildProcess:
-    """A Python program that gets lines on its standard input, and responds on its standard output. Raises OSError.
+    """A child Python process that exchanges lines over stdin and stdout. The constructor raises OSError.
 
-    `on_message` and then `on_exit` are called in the running event loop. `on_output` gets the lines of the standard
-    error, on another thread. Threads read the pipes, because the subprocesses of event loops take over SIGCHLD, which
-    in a test process belongs to the user.
+    `on_message` and finally `on_exit` are called on the running event loop. `on_output` receives the stderr lines, on
+    another thread. The pipes are read by threads because asyncio subprocesses take over SIGCHLD, which belongs to the
+    user in a test process.
     """
 
     def __init__(
@@ -130,7 +130,7 @@ class ChildProcess:
         self._watcher.start()
 
     def send(self, line: str, *, resumes: bool = True) -> None:
-        """Write a line to the child, unless it has ended. With `resumes`, a suspended child continues and reads it."""
+        """Write a line to the child, unless it has exited. With `resumes`, a suspended child is resumed first."""
         pipe = self._process.stdin
         if pipe is None or pipe.closed:
             return
@@ -141,7 +141,7 @@ class ChildProcess:
             pipe.flush()
 
     def kill(self) -> None:
-        """End the child at once, unless it has ended."""
+        """Kill the child, unless it has exited."""
         self._process.kill()
 
     def _watch(self, on_message: Callable[[bytes], None], on_output: Callable[[bytes], None]) -> None:
@@ -184,7 +184,7 @@ def _read_lines(pipe: IO[bytes] | None, on_line: Callable[[bytes], None]) -> Non
 
 
 def status_text(status: int) -> str:
-    """How a child has ended: "status 3", or the name of a signal."""
+    """Describe a child's exit status, such as "status 3" or "SIGKILL"."""
     if status >= 0:
         return f"status {status}"
     try:

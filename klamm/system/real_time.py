@@ -1,8 +1,8 @@
-"""The system's clocks, also while a test in this process has frozen or replaced those of Python.
+"""The real system clocks, even while a test in this process has frozen or mocked Python's.
 
-freezegun and mocks replace the functions in the module `time`, and freezegun also every module's references to them.
-The functions here are those of a second instance of that module, so klamm can even be imported while time is frozen.
-This module can stand in for `time` as the clock of a blocking client.
+freezegun and mocks replace the functions of the `time` module, and freezegun also replaces every module's references to
+them. The functions here come from a second instance of that module, so klamm can even be imported while time is frozen.
+This module can replace `time` as the clock of a blocking client.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from importlib.machinery import BuiltinImporter, ModuleSpec
 from typing import Final
 
 _WINDOWS_EPOCH: Final = 116_444_736_000_000_000
-"""1970 in the unit of Windows: 100 ns since 1601."""
+"""The Unix epoch as a Windows FILETIME, in units of 100 ns since 1601."""
 _CLOCK_REALTIME: Final = 0
 
 _time = BuiltinImporter.create_module(ModuleSpec("time", None))
@@ -21,22 +21,22 @@ assert _time is not None
 BuiltinImporter.exec_module(_time)
 
 monotonic: Callable[[], float] = _time.perf_counter
-"""Seconds. On Windows `time.monotonic` has steps of 16 ms before Python 3.13, and time-machine 2 replaces it."""
+"""Monotonic seconds. `time.monotonic` has 16 ms steps on Windows before Python 3.13, and time-machine 2 patches it."""
 RESOLUTION_S: Final[float] = _time.get_clock_info("perf_counter").resolution
 sleep: Callable[[float], None] = _time.sleep
 time_ns: Callable[[], int] = _time.time_ns
-"""The wall time. Look it up for each call: `bypass_python` replaces it."""
+"""The wall time. Call it as `real_time.time_ns()`, because `bypass_python` rebinds it."""
 
 
 def bypass_python() -> None:
-    """Read the wall time from the system's library from now on, which takes a microsecond.
+    """Make `time_ns` call the C library directly from now on, which takes a microsecond.
 
-    time-machine replaces the C function behind `time_ns`, in all instances of the module.
+    This is needed with time-machine, which patches the C function behind `time_ns` in all instances of the module.
     """
     global time_ns
     import ctypes
 
-    # PyDLL keeps the interpreter's lock, which a busy test would give back only after milliseconds.
+    # PyDLL keeps the GIL. If it were released, a busy test could hold it for milliseconds.
     if sys.platform == "win32":
         read, file_time = ctypes.PyDLL("kernel32").GetSystemTimeAsFileTime, ctypes.c_int64 * 1
 

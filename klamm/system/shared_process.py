@@ -1,7 +1,7 @@
-"""For nodes that share their process with a test: its limit of descriptors, SIGPIPE, and the children that it forks.
+"""Supports nodes that run inside a test's process: the descriptor limit, SIGPIPE, and children that the test forks.
 
-A forked child inherits every socket, and keeps it open after the node has closed it: a client would wait for the end of
-its connection, and a port would stay in use. So the child gives up the sockets of klamm before the fork returns.
+A forked child inherits every socket, and keeps it open after the node has closed it. A client would then not see its
+connection close, and a port would stay in use. So the child drops klamm's sockets before the fork returns.
 """
 
 from __future__ import annotations
@@ -22,23 +22,23 @@ _FORK_TIMEOUT_S: Final = 2.0
 
 class _Socket(Protocol):
     def fileno(self) -> int:
-        """-1 after it was closed."""
+        """Return the descriptor, or -1 if the socket is closed."""
 
 
 S = TypeVar("S", bound=_Socket)
 
 
 class _Sharing:
-    """The state of this process. `count`: the clusters that run in it."""
+    """Process-wide state. `count` is the number of clusters running in this process."""
 
     def __init__(self) -> None:
         self.lock = threading.Lock()
         self.count = 0
         self.former_limit = self.raised_limit = 0
         self.sockets: dict[int, _Socket] = {}
-        """By descriptor. A closed one stays until its number is used again."""
+        """klamm's sockets by descriptor. A closed socket stays until its descriptor is reused."""
         self.forks: dict[int, tuple[socket.socket, socket.socket]] = {}
-        """For each thread that is forking, the connection between parent and child."""
+        """For each thread that is forking, a socket pair between parent and child."""
         self.watches_forks = self.has_used_files = False
 
 
@@ -78,7 +78,7 @@ def sharing_process(*, uses_files: bool) -> Iterator[None]:
 
 
 def keep_from_forks(own: S) -> S:
-    """Returns the socket. No forked child keeps it, if a cluster shares this process."""
+    """Register a socket so that forked children drop it, if a cluster runs in this process. Returns the socket."""
     if _STATE.count:
         _STATE.sockets[own.fileno()] = own
     return own
@@ -91,7 +91,7 @@ def _before_fork() -> None:
 
 
 def _await_child() -> None:
-    """The test may stop a node before the system has let the child run."""
+    """Wait in the parent until the child has dropped the sockets, because the test may stop a node right away."""
     if (ends := _STATE.forks.pop(threading.get_ident(), None)) is not None:
         parent, child = ends
         child.close()
@@ -101,7 +101,7 @@ def _await_child() -> None:
 
 
 def _leave_sockets() -> None:
-    """In the child. Each number stays in use, because the socket's object will close it."""
+    """Drop klamm's sockets in the child. Each descriptor is replaced, not closed, as its object will close it."""
     _STATE.lock = threading.Lock()  # another thread may have held it
     inherited = [number for number, own in _STATE.sockets.items() if own.fileno() == number]
     if inherited:

@@ -1,6 +1,7 @@
 """A TCP connection with flow control, for the server's connections and the proxy.
 
-Reading can pause for several reasons, one bit each, and resumes when all are removed. Small chunks are joined.
+Reading can be paused for several reasons, one bit each, and resumes when none is left. Small chunks are joined before
+they are written.
 """
 
 from __future__ import annotations
@@ -23,13 +24,13 @@ _SMALL_CHUNK_BYTES: Final = 4096
 
 
 class Stream(asyncio.BufferedProtocol):
-    """`transport` is None before the connection is made and after it is lost."""
+    """A connection's protocol. `transport` is None before the connection is made and after it is lost."""
 
     def __init__(self) -> None:
         self.transport: asyncio.Transport | None = None
         self._reasons = 0
         self.fd = -1
-        """The socket, if bytes may be written to it past the transport."""
+        """The socket's descriptor if it may be written to directly, bypassing the transport, else -1."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports do not derive from asyncio's.
@@ -51,7 +52,7 @@ class Stream(asyncio.BufferedProtocol):
         return bool(self._reasons & reason)
 
     def pause(self, reason: int) -> None:
-        """Stop reading until `resume` was called for every reason."""
+        """Stop reading until `resume` has been called for every reason."""
         if not self._reasons and self.transport is not None and not self.transport.is_closing():
             self.transport.pause_reading()
         self._reasons |= reason
@@ -69,11 +70,12 @@ class Stream(asyncio.BufferedProtocol):
         transport = self.transport
         if transport is None:
             return
-        # uvloop would queue it until the end of its turn, which costs as much as the rest of a small request.
+        # Write directly. uvloop would defer the write to the end of the iteration, which doubles a small request's
+        # cost.
         if self.fd >= 0 and not transport.get_write_buffer_size() and not transport.is_closing():
             try:
                 sent = _write(self.fd, data)
-            except OSError:  # the transport meets the error again, or waits for room
+            except OSError:  # let the transport handle the error or the full buffer
                 sent = 0
             if sent == len(data):
                 return
@@ -92,7 +94,7 @@ class Stream(asyncio.BufferedProtocol):
             self.transport.writelines(chunks if len(chunks) <= _CHUNKS_MAX else _merged(chunks))
 
     def close(self) -> None:
-        """Close after all written data was sent."""
+        """Close the connection once all written data is sent."""
         if self.transport is not None:
             self.transport.close()
 

@@ -1,8 +1,8 @@
-"""Listening TCP sockets. Connections are accepted while file descriptors are free, and stay in the backlog otherwise.
+"""Listening TCP sockets that stop accepting when file descriptors run low, leaving clients in the backlog.
 
-The system gives each new descriptor the lowest free number, so the number of an accepted connection shows how many are
-in use. The last ones are reserved for files: a node that cannot open a file loses a log directory. On Windows, sockets
-are no file descriptors, and the event loop cannot watch them: a task waits for each connection.
+A new descriptor gets the lowest free number, so an accepted connection's number shows how many are in use. The last
+ones are reserved for files, because a node that cannot open a file loses a log directory. On Windows, sockets are not
+file descriptors and the event loop cannot watch them, so a task awaits each connection instead.
 
 A listener on 127.0.0.1 also accepts on ::1, which is the first address of `localhost` on macOS and Windows.
 """
@@ -27,58 +27,58 @@ log = logging.getLogger(__name__)
 BACKLOG: Final = 511
 """Connections that the system queues until they are accepted."""
 HANDSHAKE_S: Final = 30.0
-"""The time for a client to finish the TLS handshake."""
+"""The timeout for the TLS handshake."""
 _ALERT_S: Final = 1.0
-"""The time for a client to read the alert of a failed handshake."""
+"""How long a client gets to read the TLS alert of a failed handshake."""
 _READS_AFTER_ALERT: Final = 16
 _ACCEPTS_PER_TURN: Final = 64
-"""The limit per turn of the event loop, so that new clients do not delay others."""
+"""The limit per event loop iteration, so that new clients do not delay existing ones."""
 _PORT_ATTEMPTS: Final = 20
 _ANY_ADDRESS: Final = ("", "0.0.0.0", "::")
 """As in Java, a wildcard means IPv4 and IPv6."""
 _IPV4_LOOPBACK, _IPV6_LOOPBACK = "127.0.0.1", "::1"
 LOOPBACK_HOSTS: Final = (_IPV4_LOOPBACK, "localhost")
-"""The hosts that stand for both of these addresses."""
+"""The hosts for which both 127.0.0.1 and ::1 are bound."""
 _IN_USE: Final = frozenset({errno.EADDRINUSE, errno.EACCES})
-"""Windows has the second for a port that another program has for itself."""
+"""Windows reports EACCES for a port that another program has bound exclusively."""
 
 _RESERVED_DESCRIPTORS_MAX: Final = 4096
 _SHORTAGES: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 _RETRY_S: Final = 0.25
 _WARN_INTERVAL_S: Final = 60.0
 _Address = tuple[int, tuple[Any, ...]]
-"""Family, and the argument of `bind`."""
+"""An address family and the argument for `bind`."""
 _PAUSED, _SHORT = 1, 2
-"""Reasons not to accept connections, as bits."""
+"""Bit flags for why accepting is paused: by the caller, or for lack of descriptors."""
 
 
 def descriptors_for_clients() -> int:
-    """The number of descriptors that connections can use: a quarter is reserved for files."""
+    """Return how many descriptors connections may use. A quarter of the limit, at most 4,096, is kept for files."""
     limit = SYSTEM.descriptor_limit()
     return limit - min(limit // 4, _RESERVED_DESCRIPTORS_MAX)
 
 
 def not_a_host(host: str) -> OSError:
-    """The error for an invalid host name: Python raises UnicodeError for labels of 0 or more than 63 characters."""
+    """Build the error for an invalid host name. Python raises UnicodeError for labels of 0 or over 63 characters."""
     return OSError(errno.EADDRNOTAVAIL, f"{host!r} is not a valid host name")
 
 
 class ExactHost(str):
-    """A host to which `bind` does not add ::1, because another listener has that."""
+    """A host for which `bind` does not also bind ::1, because another listener uses that address."""
 
 
 def seen_from(listening_host: str, address: str) -> str:
-    """An address of a connection, as its listener knows it. For one on 127.0.0.1, ::1 is another way to that address.
+    """Return a connection's address, mapping ::1 to 127.0.0.1 if the listener was configured for 127.0.0.1.
 
-    So ACLs and quotas for 127.0.0.1 apply to a client of `localhost`, whichever address its resolver prefers.
+    This makes ACLs and quotas for 127.0.0.1 apply to a client of `localhost`, whichever address its resolver prefers.
     """
     return _IPV4_LOOPBACK if address == _IPV6_LOOPBACK and listening_host == _IPV4_LOOPBACK else address
 
 
 async def bind(host: str, port: int, *, is_shared: bool = False) -> list[socket.socket]:
-    """Bind sockets to all addresses of `host`, with the same port, also if `port` is 0. Raises OSError.
+    """Bind one socket to each address of `host`, all with the same port, even if `port` is 0. Raises OSError.
 
-    Sockets with `is_shared` can have one port together.
+    Sockets with `is_shared` can bind the same port.
     """
     if host in LOOPBACK_HOSTS and not isinstance(host, ExactHost):
         return bind_loopback(port, is_shared=is_shared, on_in_use=_warn_of_other_program)
@@ -101,9 +101,9 @@ async def bind(host: str, port: int, *, is_shared: bool = False) -> list[socket.
 
 
 def bind_loopback(port: int, *, is_shared: bool, on_in_use: Callable[[int], None] | None = None) -> list[socket.socket]:
-    """Bind a socket to 127.0.0.1, and one to ::1 if the machine has that address. Raises OSError for the first only.
+    """Bind a socket to 127.0.0.1, and one to ::1 if possible. Raises OSError only for 127.0.0.1.
 
-    Port 0 is one that is free on both. `on_in_use(port)` is called if another program has the port on ::1.
+    Port 0 picks a port that is free on both. `on_in_use(port)` is called if another program has the port on ::1.
     """
     attempts_left = 1 if port else _PORT_ATTEMPTS
     while True:
@@ -128,7 +128,7 @@ def _warn_of_other_program(port: int) -> None:
 
 
 def _bind_all(addresses: list[_Address], *, is_optional: bool, is_shared: bool) -> list[socket.socket]:
-    """Bind a socket to each address. `is_optional`: skip families that this machine does not support."""
+    """Bind a socket to each address. With `is_optional`, unsupported address families are skipped."""
     sockets: list[socket.socket] = []
     failure: OSError | None = None
     try:
@@ -164,14 +164,14 @@ def _bound(family: int, address: tuple[Any, ...], is_shared: bool) -> socket.soc
 
 
 def cannot_listen(address: tuple[Any, ...], error: OSError) -> OSError:
-    """The same error with the address in its message."""
-    is_in_use = error.errno == errno.EADDRINUSE  # the text of Windows takes three lines
+    """Return a copy of a bind or listen error with the address in its message."""
+    is_in_use = error.errno == errno.EADDRINUSE  # Windows' own message is three lines long
     reason = "address already in use" if is_in_use else (error.strerror or str(error)).lower()
     return OSError(error.errno, f"cannot listen on {address[0]}:{address[1]}: {reason}")
 
 
 class _Handshake:
-    """Stands in for the TLS context of one connection, to send the alert that tells a client why it is refused.
+    """Wraps one connection's TLS context in order to send the alert that tells a client why its handshake failed.
 
     asyncio and uvloop close the socket when a handshake fails, and drop what OpenSSL has written.
     """
@@ -182,7 +182,10 @@ class _Handshake:
 
     @property  # type: ignore[misc]
     def __class__(self) -> type[ssl.SSLContext]:  # type: ignore[override]
-        """uvloop checks the type. A subclass would create a context in OpenSSL for each connection."""
+        """Pretend to be an SSLContext, for uvloop's type check.
+
+        A subclass would create an OpenSSL context each time.
+        """
         return ssl.SSLContext
 
     def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, **options: Any) -> ssl.SSLObject:
@@ -192,7 +195,8 @@ class _Handshake:
             try:
                 type(tls).do_handshake(tls)
             except ssl.SSLError as error:
-                # Only OpenSSL's own errors have an alert. After a later check, the output would complete the handshake.
+                # Only OpenSSL's own errors have an alert. If a later check failed, the output would complete the
+                # handshake.
                 if error.errno == ssl.SSL_ERROR_SSL:
                     with suppress(OSError):
                         self._has_sent_alert = self._socket.send(outgoing.read()) > 0
@@ -206,7 +210,7 @@ class _Handshake:
         if not self._has_sent_alert:
             return
         loop = asyncio.get_running_loop()
-        with suppress(OSError):  # also the timeout
+        with suppress(OSError):  # includes TimeoutError
             async with asyncio.timeout(_ALERT_S):
                 self._socket.shutdown(socket.SHUT_WR)
                 # Closing with unread data resets the connection, and the client may lose the alert.
@@ -219,7 +223,7 @@ class _Handshake:
 
 
 class TcpListening:
-    """`klamm.runtime.network.Listening` for bound sockets. `factory` creates a protocol for each connection."""
+    """Implements `klamm.runtime.network.Listening` for bound sockets. `factory` creates each connection's protocol."""
 
     def __init__(
         self,
@@ -237,7 +241,7 @@ class TcpListening:
         self._reasons = 0
         self._connecting: set[asyncio.Task[None]] = set()
         self._accepting: list[asyncio.Task[None]] = []
-        """One for each socket, if the event loop cannot watch them."""
+        """One accept task per socket, if the event loop cannot watch sockets."""
         self._may_accept = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
         self._warned_s = -_WARN_INTERVAL_S
@@ -265,7 +269,7 @@ class TcpListening:
         self._resume_for(_PAUSED)
 
     async def close(self) -> None:
-        """Stop listening. Existing connections stay, but not those in the TLS handshake."""
+        """Stop listening. Existing connections stay open, except those still in the TLS handshake."""
         self._unwatch()
         self._is_serving = False
         if self._timer is not None:
@@ -346,7 +350,7 @@ class TcpListening:
     def _begin(self, accepted: socket.socket) -> None:
         try:
             protocol = self._factory()
-        except Exception as error:  # it would end the task that accepts
+        except Exception as error:  # must not kill the accept task
             self._cannot_serve(accepted, error)
             return
         connecting = self._loop.create_task(self._connect(protocol, keep_from_forks(accepted)))

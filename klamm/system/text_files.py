@@ -1,6 +1,6 @@
-"""Decodes text files that people write, such as configuration and rules.
+"""Decodes hand-written text files, such as configs and fault rules.
 
-Editors save UTF-8 with or without a byte-order mark, and UTF-16: the mark decides.
+Editors save UTF-8 with or without a byte-order mark, or UTF-16. The mark determines the encoding.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from typing import Final
 
 _MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8-sig"),
-    (codecs.BOM_UTF32_LE, "utf-32"),  # before UTF-16, whose mark it begins with
+    (codecs.BOM_UTF32_LE, "utf-32"),  # must precede UTF-16, whose mark is a prefix of this
     (codecs.BOM_UTF32_BE, "utf-32"),
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
@@ -22,7 +22,7 @@ class EncodingError(ValueError):
 
 
 def encoding_of(data: bytes) -> str:
-    """The encoding according to the byte-order mark, or to the zero bytes of UTF-16; else UTF-8."""
+    """Detect the encoding from the byte-order mark, or from UTF-16's zero bytes. The default is UTF-8."""
     for mark, name in _MARKS:
         if data.startswith(mark):
             return name
@@ -48,7 +48,7 @@ def decode_text(data: bytes, name: str = "the file") -> str:
 
 
 def decode_leniently(data: bytes) -> str:
-    """Decode a file in which bytes that are not UTF-8 are Latin-1, such as a comment from another editor."""
+    """Decode a file, treating invalid UTF-8 bytes as Latin-1, as in a comment saved by another editor."""
     encoding = encoding_of(data)
     if not encoding.startswith("utf-8"):
         return data.decode(encoding, "replace")

@@ -1,6 +1,7 @@
-"""What klamm needs of `shutil`, which imports three compression libraries: import this module where it is used.
+"""Wraps the parts of `shutil` that klamm uses. Import this module lazily, as `shutil` loads three compression
+libraries.
 
-A function must not import `shutil` itself. Beside pyfakefs it would get the fake one (`klamm/testing/fake_files.py`).
+Do not import `shutil` inside a function: under pyfakefs that gives the fake one (`klamm/testing/fake_files.py`).
 """
 
 import shutil
@@ -12,6 +13,6 @@ def remove_tree(path: str) -> None:
 
 
 def disk_space(path: str) -> tuple[int, int]:
-    """The total and the usable bytes of the file system of a path. Raises OSError."""
+    """Return the total and usable bytes of the file system that holds `path`. Raises OSError."""
     total, _, usable = shutil.disk_usage(path)
     return total, usable

@@ -1,6 +1,6 @@
-"""The calls of `calls.py` on Windows.
+"""Implements the interface in `calls.py` for Windows.
 
-Python's own functions open files so that they cannot be renamed or removed, and have no pread or pwrite.
+Python's own functions open files so that they cannot be renamed or removed, and there is no pread or pwrite.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ _FILE_END_OF_FILE_INFO: Final = 6
 _LOCK_AT_ONCE, _LOCK_EXCLUSIVE = 1, 2
 _SHARING_VIOLATION, _LOCK_VIOLATION = 32, 33
 _CANNOT_PEEK: Final = (1, 6, 50, 87)
-"""The errors of PeekNamedPipe for a stream that is no pipe of Windows, such as one of Linux under wine."""
+"""PeekNamedPipe's errors for a stream that is not a Windows pipe, such as a Linux pipe under Wine."""
 _WAIT_TIMEOUT, _INFINITE = 0x102, 0xFFFFFFFF
 _CTRL_C, _CTRL_BREAK, _CTRL_CLOSE = 0, 1, 2
 
@@ -77,12 +77,12 @@ _POLL_S: Final = 0.02
 _OPEN_ATTEMPTS: Final = 50
 _LOCK_ATTEMPTS: Final = 5
 _SHORT_PATH_MAX: Final = 247
-"""Paths have at most 259 characters, and those of directories must leave room for a short file name."""
+"""Paths have at most 259 characters, and a directory's path must leave room for a short file name."""
 _DEVICE_NAME: Final = re.compile(r"\\(con|prn|aux|nul|com\d|lpt\d)(\.|\\|$)", re.IGNORECASE)
 _DESCRIPTORS_MAX: Final = 8192
-"""The limit of the C library. Sockets do not count."""
+"""The C runtime's descriptor limit. Sockets do not count."""
 _CURSOR_LOCKS: Final = tuple(threading.Lock() for _ in range(64))
-"""Reads and writes move the cursor of their file, which threads share."""
+"""Locks that make seek plus read or write atomic, because threads share a file's position."""
 
 STOP_SIGNALS: Sequence[int] = (signal.SIGTERM, signal.SIGBREAK)
 
@@ -108,7 +108,7 @@ def open_file(path: str, flags: int, mode: int) -> int:
             break
         if ctypes.get_last_error() != _SHARING_VIOLATION:
             raise _last_error(path)
-        real_time.sleep(_POLL_S)  # a virus scanner or a backup has the file for a moment
+        real_time.sleep(_POLL_S)  # a virus scanner or backup has the file open briefly
     else:
         raise OSError(errno.EBUSY, "in use by another program", path)
     try:
@@ -138,7 +138,7 @@ def write_at(fd: int, data: bytes | bytearray | memoryview, position: int) -> in
 
 
 def truncate_file(fd: int, size: int) -> None:
-    """os.ftruncate moves the cursor, and extends a file by writing zeros."""
+    """Set a file's size. `os.ftruncate` would move the file position, and extend the file by writing zeros."""
     end = ctypes.c_int64(size)
     if not _set_file_information(msvcrt.get_osfhandle(fd), _FILE_END_OF_FILE_INFO, ctypes.byref(end), 8):
         raise _last_error()
@@ -152,7 +152,7 @@ def map_file(fd: int, size: int) -> mmap.mmap:
 
 
 def protect_file(path: str) -> None:
-    """Nothing: the user's programs could not remove a directory with a read-only file."""
+    """Do nothing, because other programs could not remove a directory that has a read-only file."""
 
 
 def sync_file(fd: int) -> None:
@@ -160,14 +160,14 @@ def sync_file(fd: int) -> None:
 
 
 def sync_directory(path: str) -> None:
-    """Nothing, as in Kafka: a directory cannot be opened. NTFS has the names in its journal."""
+    """Do nothing, as Kafka does. A directory cannot be opened, and NTFS journals its entries."""
 
 
 def lock_file(fd: int) -> bool:
     for _ in range(_LOCK_ATTEMPTS):
         if _try_lock(fd, _LOCK_EXCLUSIVE):
             return True
-        real_time.sleep(_POLL_S)  # `is_locked` of another process has it for a moment
+        real_time.sleep(_POLL_S)  # another process's `is_locked` holds it briefly
     return False
 
 
@@ -196,7 +196,10 @@ class _Overlapped(ctypes.Structure):
 
 
 def _locked_byte() -> _Overlapped:
-    """Java locks all offsets. Locked bytes cannot be read, so this one is far from what a copy of the file reads."""
+    """Return the position of the lock byte, far beyond the file's end because locked bytes cannot be read.
+
+    Java locks all offsets, so its lock conflicts with this one.
+    """
     return _Overlapped(offset=1 << 40)
 
 
@@ -227,7 +230,10 @@ def machine_memory() -> int:
 
 
 def prepare_binding(unbound: socket.socket, is_shared: bool) -> None:
-    """Here SO_REUSEADDR lets a socket take a port in use, and closing connections never keep one."""
+    """Choose shared or exclusive binding. On Windows, SO_REUSEADDR allows binding a port that is in use.
+
+    Closing connections never block a port here.
+    """
     unbound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR if is_shared else socket.SO_EXCLUSIVEADDRUSE, 1)
 
 
@@ -245,7 +251,7 @@ def set_descriptor_limit(limit: int) -> bool:
 # -- processes --
 
 _console_handlers: Final[list[object]] = []
-"""Windows calls them until the process ends."""
+"""Keeps the ctypes callbacks alive, because Windows calls them until the process exits."""
 
 
 def on_stop(loop: asyncio.AbstractEventLoop, stop: Callable[[], None], interrupt: Callable[[], None]) -> None:
@@ -258,7 +264,7 @@ def on_break_key(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]
 
 def _on_console_events(loop: asyncio.AbstractEventLoop, callbacks: Mapping[int, Callable[[], object]]) -> None:
     def handle(event: int) -> bool:
-        """On a new thread. False passes the event on to earlier handlers."""
+        """Handle a console event, on a new thread. Returning False passes it on to earlier handlers."""
         if event not in callbacks or loop.is_closed():
             return False
         loop.call_soon_threadsafe(callbacks[event])
@@ -299,20 +305,20 @@ def spawn_python(
 ) -> subprocess.Popen[bytes]:
     from subprocess import CREATE_NEW_PROCESS_GROUP, CREATE_NO_WINDOW, PIPE, Popen  # most nodes never need it
 
-    # The python.exe of a virtual environment only starts the real one, which would outlive a kill for a moment.
+    # A virtual environment's python.exe is a launcher, and the real interpreter would briefly survive killing it.
     python = getattr(sys, "_base_executable", sys.executable)
     if ntpath.normcase(python) != ntpath.normcase(sys.executable):
         environment = {**environment, "__PYVENV_LAUNCHER__": sys.executable}
-    flags = CREATE_NEW_PROCESS_GROUP | CREATE_NO_WINDOW  # a console of its own: closing the parent's does not end it
+    flags = CREATE_NEW_PROCESS_GROUP | CREATE_NO_WINDOW  # a separate console, so it survives the parent's being closed
     return Popen([python, *arguments], stdin=PIPE, stdout=PIPE, stderr=stderr, env=environment, creationflags=flags)
 
 
 def resume(child: subprocess.Popen[bytes]) -> None:
-    """Nothing: there is no signal that suspends a process."""
+    """Do nothing, because Windows has no signal that suspends a process."""
 
 
 def watch_pipe(loop: asyncio.AbstractEventLoop, fd: int, on_data: Callable[[bytes], None]) -> None:
-    """Polls: while a thread waits in a read, all other calls on that pipe wait too, even those that load a library."""
+    """Poll the pipe. A blocking read would stall all other calls on the pipe, even those that load a library."""
     while _is_readable(fd):
         if ctypes.get_last_error() in _CANNOT_PEEK:
             threading.Thread(target=_copy_pipe, args=(loop, fd, on_data), name="klamm-parent", daemon=True).start()
@@ -331,7 +337,7 @@ def _copy_pipe(loop: asyncio.AbstractEventLoop, fd: int, on_data: Callable[[byte
 
 
 def _read_pipe(fd: int) -> bytes:
-    """Not os.read, which holds a lock of the C library while it waits."""
+    """Read from a pipe with ReadFile. `os.read` would hold a C runtime lock while it waits."""
     buffer, size = ctypes.create_string_buffer(65536), _DWORD()
     _read_file(msvcrt.get_osfhandle(fd), buffer, len(buffer), ctypes.byref(size), None)
     return buffer.raw[: size.value]
@@ -347,7 +353,7 @@ def wait_readable(pipe: IO[bytes], seconds: float) -> bool:
 
 
 def disable_sigpipe(own: socket.socket) -> None:
-    """Windows has no such signal."""
+    """Do nothing, because Windows has no SIGPIPE."""
 
 
 def without_sigpipe() -> AbstractContextManager[None]:
@@ -355,7 +361,7 @@ def without_sigpipe() -> AbstractContextManager[None]:
 
 
 def _is_readable(fd: int) -> bool:
-    """Whether a pipe has data or has ended."""
+    """Return whether a pipe has data or is at EOF."""
     size = _DWORD()
     ctypes.set_last_error(0)
     return not _peek_pipe(msvcrt.get_osfhandle(fd), None, 0, None, ctypes.byref(size), None) or size.value > 0
@@ -372,7 +378,7 @@ class _OutputPipe(io.FileIO):
 
 
 def report_closed_output() -> None:
-    """Have the standard output raise BrokenPipeError when its reader has ended, in place of "Invalid argument"."""
+    """Make stdout raise BrokenPipeError instead of "Invalid argument" when its reader has exited."""
     old = sys.stdout
     if old is sys.__stdout__ and isinstance(old, io.TextIOWrapper) and stat.S_ISFIFO(os.fstat(old.fileno()).st_mode):
         old.flush()

@@ -29,7 +29,7 @@ _KILL_AFTER_S: Final = 60.0
 if sys.platform == "win32":
 
     class ConsoleProcess(subprocess.Popen[bytes]):
-        """A child with a hidden console. `kill` is that of `Popen`."""
+        """A child process with its own hidden console, so that `terminate` can send it Ctrl-C."""
 
         def __init__(self, command: Sequence[str], **options: Any) -> None:
             # A process in a new process group ignores Ctrl-C, and its children would inherit that.

@@ -1,4 +1,4 @@
-"""`klamm cluster`: the state of a running cluster, klamm or real Kafka, rolling restarts, and hand-overs."""
+"""`klamm cluster`: status, rolling restart and hand-over of a running cluster. The status also works with Kafka."""
 
 from __future__ import annotations
 

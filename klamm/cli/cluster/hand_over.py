@@ -1,4 +1,4 @@
-"""`klamm cluster hand-over`: its options, and what it prints. `klamm.handover` does the work."""
+"""The options and output of `klamm cluster hand-over`. The logic is in `klamm.handover`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 _REQUEST_TIMEOUT_S: Final = 20.0
 _RATE_MIN, _RATE_MAX = 1024, 2**62
 _PROGRESS_S: Final = 2.0
-"""The time between two lines about progress."""
+"""The minimum interval between two progress lines."""
 _EPILOG = """\
 steps:
   join         writes the files of the new nodes, and waits for the nodes
@@ -75,7 +75,7 @@ def _count(text: str) -> int:
 
 
 class _Output:
-    """Lines for people, or events for programs."""
+    """Prints a hand-over's events, as text or as one JSON object per line."""
 
     def __init__(self, *, is_json: bool) -> None:
         self.step, self._is_json = "check", is_json
@@ -173,7 +173,7 @@ def _listed(title: str, sentences: Sequence[str]) -> Iterator[str]:
 
 
 def _agrees(question: str) -> bool:
-    """Raises ValueError without a terminal."""
+    """Ask a yes/no question on the terminal. Raises ValueError if stdin is not a terminal."""
     if sys.stdin is None or not sys.stdin.isatty():
         raise ValueError("there is no terminal to ask whether to begin: add --yes")
     print(f"\n{question} [y/N] ", end="", file=sys.stderr, flush=True)

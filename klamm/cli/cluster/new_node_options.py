@@ -61,7 +61,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def wishes_of(args: argparse.Namespace) -> HandOverOptions:
-    """Raises ValueError, OSError."""
+    """Validate the parsed arguments and convert them to `HandOverOptions`. Raises ValueError or OSError."""
     from klamm.cli.client_access import read_settings
     from klamm.engine.installation import Installation
     from klamm.engine.releases import version_of

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 ROWS_MAX: Final = 30
 _PROBE_TIMEOUT_S: Final = 2.0
-"""For the question what a node runs. A firewall may keep it from the controllers."""
+"""The timeout for asking a node which software it runs. It is short because a firewall may block the controllers."""
 _EPILOG = """\
 exit status: 0 all nodes are available and all replicas in sync, 1 the cluster has problems, 2 no broker responds
 
@@ -76,7 +76,7 @@ def show(
     *,
     show_all: bool = False,
 ) -> None:
-    """Print the tables. They say what the nodes run if that differs."""
+    """Print the status tables. Each node's software is shown if the nodes differ or a hand-over is running."""
     quorum = state.quorum
     leader = f"node {quorum.leader_id}" if quorum.leader_id >= 0 else "[red]none[/]"
     console.print(
@@ -100,7 +100,7 @@ def show(
 
 
 def _left_to_move(state: ClusterState, software: Mapping[int, Software], left: Remainder | None) -> str:
-    """Without a hand-over that has begun, for each engine."""
+    """Describe what a running hand-over still has to move, or else what each engine's nodes hold."""
     from klamm.handover.members import counted, nodes_text, partitions_on, voter_ids
 
     def has(ids: Collection[int]) -> str:
@@ -114,7 +114,7 @@ def _left_to_move(state: ClusterState, software: Mapping[int, Software], left: R
 
 
 def _table(title: str, *columns: str) -> Table:
-    """A table; columns that begin with `#` are numbers."""
+    """Create a table. Columns whose name begins with `#` hold numbers and are right-aligned."""
     from rich import box
     from rich.table import Table
 
@@ -207,5 +207,5 @@ def _summary(state: ClusterState) -> str:
 
 
 def _bad(count: int) -> str:
-    """A count that should be 0."""
+    """Format a count that should be 0, in red if it is not."""
     return f"[red]{count}[/]" if count else str(count)

@@ -1,5 +1,5 @@
-"""The commands for daily work with a running cluster, klamm or Kafka: records, topics, groups, ACLs, users and quotas.
+"""Everyday commands for a running klamm or Kafka cluster: records, topics, groups, ACLs, users and quotas.
 
-Each module parses arguments, runs operations of `klamm.client`, and prints their results. Begin with `parts.py`, which
-has what they share, and `quotas.py`, the shortest.
+Each module parses arguments, runs `klamm.client` operations and prints the results. Begin with `parts.py`, which has
+the shared helpers, and `quotas.py`, the shortest command.
 """

@@ -1,4 +1,4 @@
-"""`klamm acls`: list, create and delete ACLs. The options are those of `kafka-acls`, which uses them from here."""
+"""`klamm acls`: list, create and delete ACLs. It has the same options as `kafka-acls`, which shares this code."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ RESOURCES: Final = {
     "delegation-token": "DELEGATION_TOKEN",
     "user-principal": "USER",
 }
-"""Option -> resource type."""
+"""The resource type that each option selects."""
 CLUSTER: Final = Acl("CLUSTER", "kafka-cluster", "LITERAL")
 _OPERATIONS: Final = {
     "TOPIC": ("READ", "WRITE", "CREATE", "DESCRIBE", "DELETE", "ALTER", "DESCRIBE_CONFIGS", "ALTER_CONFIGS"),
@@ -42,7 +42,7 @@ _OPERATIONS: Final = {
     "DELEGATION_TOKEN": ("DESCRIBE",),
     "USER": ("CREATE_TOKENS", "DESCRIBE_TOKENS"),
 }
-"""Those that brokers check for each type of resource."""
+"""The operations that brokers check for each resource type."""
 _ROLES: Final = {
     "producer": {"TOPIC": ("WRITE", "DESCRIBE", "CREATE"), "TRANSACTIONAL_ID": ("WRITE", "DESCRIBE")},
     "consumer": {"TOPIC": ("READ", "DESCRIBE"), "GROUP": ("READ",)},
@@ -86,13 +86,13 @@ def _operations(text: str) -> list[str]:
 
 
 def operation_named(word: str) -> str:
-    """The operation in any spelling, such as DescribeConfigs or describe-configs; UNKNOWN for other words."""
+    """Normalize an operation name such as DescribeConfigs or describe-configs. Returns UNKNOWN for other words."""
     letters = word.strip().upper().replace("_", "").replace("-", "")
     return next((name for name in OPERATIONS if name.replace("_", "") == letters), OPERATIONS[0])
 
 
 def resources_of(args: argparse.Namespace, pattern_type: str) -> list[Acl]:
-    """The resources that the options name."""
+    """Return the resources that the options select."""
     resources = [
         Acl(resource_type, name, pattern_type)
         for option, resource_type in RESOURCES.items()
@@ -102,7 +102,10 @@ def resources_of(args: argparse.Namespace, pattern_type: str) -> list[Acl]:
 
 
 def operations_for(resource_type: str, args: argparse.Namespace, named: Sequence[str]) -> list[str]:
-    """The named operations and those of the roles. Raises ValueError for one that means nothing for the resource."""
+    """Return the `named` operations plus those implied by --producer and --consumer.
+
+    Raises ValueError if a named operation does not apply to the resource type.
+    """
     known = ("ALL", *_OPERATIONS.get(resource_type, OPERATIONS))
     if not set(named) <= set(known):
         raise ValueError(f"ResourceType {resource_type} only supports operations [{', '.join(known)}]")
@@ -111,7 +114,7 @@ def operations_for(resource_type: str, args: argparse.Namespace, named: Sequence
 
 
 def _acls(args: argparse.Namespace, *, is_filter: bool) -> list[Acl]:
-    """All combinations of the options. In a filter, what is left out matches everything."""
+    """Return an ACL for each combination of the options. In a filter, an omitted option matches everything."""
     pattern_type = args.resource_pattern_type.upper()
     sides = [("ALLOW", args.allow_principal, args.allow_host), ("DENY", args.deny_principal, args.deny_host)]
     entries: list[tuple[str | None, str | None, str]] = [

@@ -1,6 +1,6 @@
-"""`klamm completion`: prints a script with which a shell completes commands, options and their fixed values.
+"""`klamm completion`: prints a shell completion script for commands, options and option choices.
 
-The script is generated from the parsers, and does not call klamm.
+The script is generated from the argument parsers, and does not run klamm.
 """
 
 from __future__ import annotations
@@ -18,7 +18,8 @@ examples:
   source <(klamm completion zsh)                          in ~/.zshrc, after compinit
   klamm completion fish > ~/.config/fish/completions/klamm.fish"""
 
-# All three follow the typed words through the table. An option with a value has an entry, which is empty for files.
+# All three scripts look up the typed words in this table. An option that takes a value has its own entry, which is
+# empty if the value is a file name.
 _TABLE: Final = """\
 _klamm_words() {
     case "$1" in
@@ -88,7 +89,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _table() -> dict[str, list[str]]:
-    """The words that can follow a command, or a command and one of its options."""
+    """Map each command, and each command plus option, to the words that can follow it."""
     table = {"klamm": [*main.COMMANDS, *TOOLS, "--help", "--version"]}
     for word, name in ({name: name for name in main.COMMANDS} | main.SINGULAR).items():
         parser = argparse.ArgumentParser()

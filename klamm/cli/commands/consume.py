@@ -98,7 +98,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _format(text: str) -> list[bytes]:
-    """The fields, and the texts between them."""
+    """Split a --format string into field codes and the literal text between them."""
     parts = re.split(rb"(%.?|\\[nrt\\])", os.fsencode(text), flags=re.DOTALL)
     for part in parts[1::2]:
         if part not in _FIELDS and part not in _ESCAPES:
@@ -119,13 +119,13 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
         args.topics, start, group_id=args.group, indexes=args.partition, is_committed=is_committed, has_end=args.exit
     )
     printer = RecordPrinter(_text(args), args.max_messages, args.idle)
-    # A bar would get in the way of what a pipe's reader prints.
+    # Show progress only when writing to a file. With a pipe, the bar would mix with the reader's output.
     is_to_file = file_size(sys.stdout) is not None
     try:
         with progress_bar("consuming", args.max_messages, is_to_file, unit="records", is_delayed=True) as progress:
             return printer.run(client, consumer, progress)
     except BrokenPipeError:
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python flushes it once more at the end
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python flushes stdout again at exit
         return 0
 
 

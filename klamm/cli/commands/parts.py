@@ -1,4 +1,4 @@
-"""What these commands share: subcommands, the types of their arguments, and tables."""
+"""Helpers shared by the commands in this package: subcommands, argument types and table output."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _UNITS_MS: Final = {"s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 
 
 def add_command(parser: argparse.ArgumentParser, function: Command, json_help: str = "print JSON") -> None:
-    """Let a parser run `function` on a cluster."""
+    """Add the connection options to `parser`, and register `function` to be called with a connected client."""
     parser.set_defaults(function=function)
     add_server_argument(parser)
     parser.add_argument("--json", action="store_true", help=json_help)
@@ -46,12 +46,12 @@ def add_registry_argument(parser: argparse.ArgumentParser, effect: str) -> None:
 
 
 def registry_url(args: argparse.Namespace) -> str:
-    """Empty without a registry. An empty option overrides the variable."""
+    """Return the Schema Registry URL, or "" if there is none. `--registry ""` overrides the environment variable."""
     return (os.environ.get(REGISTRY_VARIABLE, "") if args.registry is None else str(args.registry)).strip()
 
 
 def subcommands(parser: argparse.ArgumentParser, examples: str) -> Callable[..., argparse.ArgumentParser]:
-    """Returns a function that adds a subcommand: its names, separated by spaces, its function, and its help text."""
+    """Set up subcommands, and return `add(names, function, help)`. `names` is the name and aliases, space-separated."""
     parser.epilog = f"{EXIT_STATUS}\n\nexamples:\n{examples}"
     commands = parser.add_subparsers(metavar="COMMAND", required=True)
 
@@ -69,7 +69,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def for_each(names: Iterable[str], action: Callable[[str], Row]) -> tuple[list[Row], int]:
-    """The rows of the names for which the cluster accepts the action, and the exit status. Reports the others."""
+    """Call `action` for each name, and print any KafkaError. Returns the successful rows and the exit status."""
     rows, status = [], 0
     for name in dict.fromkeys(names):
         try:
@@ -103,7 +103,7 @@ def partition_numbers(text: str) -> list[int]:
 
 
 def topic_and_partitions(text: str) -> tuple[str, list[int]]:
-    """`orders`, or `orders:0,2`."""
+    """Parse `orders` or `orders:0,2`."""
     name, colon, numbers = text.partition(":")
     return name, partition_numbers(numbers) if colon else []
 
@@ -116,7 +116,7 @@ def setting(text: str) -> tuple[str, str]:
 
 
 def position(text: str) -> Position:
-    """One of POSITIONS, or a shift such as -10. A time without a zone is in UTC."""
+    """Parse one of the forms in `POSITIONS`, or a shift such as -10. A time without a zone is in UTC."""
     if text in ("start", "earliest", "beginning"):
         return Position("earliest")
     if text in ("end", "latest"):
@@ -138,7 +138,7 @@ def position(text: str) -> Position:
 
 
 def show(args: argparse.Namespace, rows: Sequence[Row], line: str | None = None) -> None:
-    """Print rows as JSON; otherwise each in the format `line`, or as a table."""
+    """Print the rows as JSON with --json, else with the format string `line`, or as a table if that is None."""
     if args.json:
         print(json.dumps(rows, indent=1))
     elif line is None:
@@ -149,7 +149,7 @@ def show(args: argparse.Namespace, rows: Sequence[Row], line: str | None = None)
 
 
 def print_table(rows: Sequence[Mapping[str, Any]], indent: str = "") -> None:
-    """The keys are the titles. Prints nothing without rows."""
+    """Print the rows as a table with their keys as column titles. Prints nothing if there are no rows."""
     if not rows:
         return
     lines = [[key.replace("_", " ") for key in rows[0]], *([_cell(value) for value in row.values()] for row in rows)]

@@ -1,4 +1,4 @@
-"""`klamm produce`: a record for each line of the standard input."""
+"""`klamm produce`: produces one record for each line of standard input."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def separator(text: str) -> bytes:
-    """Shells make it hard to type a tab."""
+    r"""Parse a separator argument. `\t` stands for a tab, which is hard to type in a shell."""
     return os.fsencode(not_empty(text).replace("\\t", "\t"))
 
 
@@ -117,12 +117,15 @@ def _produce(client: Client, args: argparse.Namespace) -> None:
 
 
 def _partition_count(client: Client, name: str) -> int:
-    """Has the broker create a missing topic. It does not say if it never will, so that is looked up first."""
+    """Return the topic's partition count, auto-creating the topic if it is missing.
+
+    The broker's config is checked first, because with auto-creation disabled the lookup would retry until it times out.
+    """
     try:
         return len(client.run(find_topic(name)).leaders)
     except NoSuchPartition:
         settings = []
-        with suppress(KafkaError):  # the user may not be allowed to read them
+        with suppress(KafkaError):  # the user may lack the permission to read broker configs
             broker = str(client.metadata().brokers[0].node_id)
             settings = client.run(describe_configs(BROKER, [broker]))[broker]
         if any((row.name, row.value) == ("auto.create.topics.enable", "false") for row in settings):
@@ -131,7 +134,7 @@ def _partition_count(client: Client, name: str) -> int:
 
 
 def _input(progress: Callable[[int], None] | None) -> Iterator[bytes]:
-    """The standard input without a byte-order mark. UTF-16 with one, as PowerShell writes it, becomes UTF-8."""
+    """Yield standard input in chunks, without a byte-order mark. UTF-16, as from PowerShell, is converted to UTF-8."""
     chunks = input_chunks()
     first = next(chunks, b"")
     decoder = (
@@ -146,7 +149,10 @@ def _input(progress: Callable[[int], None] | None) -> Iterator[bytes]:
 
 
 def _reader(args: argparse.Namespace) -> Callable[[bytes | None, bytes], NewRecord | None]:
-    """A function that makes a record of the key of a line, if it has one, and its rest. Both raise ValueError."""
+    """Return a function that builds a record from a line's key (or None) and the rest of the line.
+
+    Raises ValueError for invalid options. The returned function raises it for an invalid line.
+    """
     if url := registry_url(args):
         from klamm.cli.commands.schema_input import SchemaInput
 

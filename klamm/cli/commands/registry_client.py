@@ -1,4 +1,4 @@
-"""The Schema Registry of `--registry`: klamm's, or another one with Confluent's API."""
+"""A blocking client for the Schema Registry given with `--registry`: klamm's, or any other with Confluent's API."""
 
 from __future__ import annotations
 
@@ -15,11 +15,14 @@ from klamm.schemas.lookup import Schemas
 _PREFIX: Final = "schema.registry."
 _UNAUTHORIZED, _FORBIDDEN, _SERVER_ERROR = 401, 403, 500
 _CACHED_S: Final = 1.0
-"""An id can get another schema, and a new context can have the same id."""
+"""How long schemas are cached. An id can be reused for another schema, or appear in a new context."""
 
 
 class RegistryClient:
-    """Raises ValueError for invalid options, OSError if no registry responds, and ProtocolError if it refuses."""
+    """A blocking Schema Registry client that fails over between several URLs.
+
+    Raises ValueError for invalid options, OSError if no registry responds, and ProtocolError if a request is refused.
+    """
 
     def __init__(self, urls: str, args: argparse.Namespace) -> None:
         self._settings = settings = read_settings(args.command_config)
@@ -49,13 +52,13 @@ class RegistryClient:
 
     def _respond(self, request: Request) -> Response:
         status, body = self._send(request)
-        # Another registry must not get the password of the broker unasked, or without the broker's encryption.
+        # Send the Kafka credentials only after a 401, and never over plain HTTP if the broker connection is encrypted.
         is_safe = self._urls[0].is_https or self._settings.get("security.protocol", "").upper() != "SASL_SSL"
         if status == _UNAUTHORIZED and is_safe and not self._has_own_user:
             self._authorization = kafka_authorization(self._settings)
             status, body = self._send(request)
         if status == _FORBIDDEN and request.path.endswith(("/contexts", "/subjects")):
-            return Response(status, b"{}")  # a reader can do without them
+            return Response(status, b"{}")  # records can be decoded without these lists
         if status in (_UNAUTHORIZED, _FORBIDDEN) or status >= _SERVER_ERROR:
             hint = "; set basic.auth.user.info in the file of --command-config" if status == _UNAUTHORIZED else ""
             reason = body[:300].decode(errors="replace").strip()
@@ -63,7 +66,7 @@ class RegistryClient:
         return Response(status, body)
 
     def _send(self, request: Request) -> tuple[int, bytes]:
-        """To the first address that responds, which stays the first."""
+        """Send the request to the first URL that responds. A URL that fails moves to the end of the list."""
         target, failures = f"{request.path}?{request.query}".removesuffix("?"), []
         for url in list(self._urls):
             try:

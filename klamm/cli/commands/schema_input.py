@@ -1,4 +1,4 @@
-"""The lines of `klamm produce` with a Schema Registry: chooses the schemas, and encodes keys and values."""
+"""Chooses the schemas for `klamm produce --registry`, and encodes the keys and values of the input lines."""
 
 from __future__ import annotations
 
@@ -24,14 +24,17 @@ _NOT_FOUND: Final = 404
 
 
 class SchemaInput:
-    """Registers the schema files of the options. Raises ValueError, OSError, ProtocolError."""
+    """Encodes input lines with the registry's schemas.
+
+    The constructor registers the schema files named in the options, and raises ValueError, OSError or ProtocolError.
+    """
 
     def __init__(self, url: str, args: argparse.Namespace) -> None:
         self._registry, self._args = RegistryClient(url, args), args
         self._chosen: dict[str, Form | None] = {}
-        """By part, those of the options."""
+        """The schemas selected by options, for "key" and "value"."""
         self._latest: dict[str, Form | None] = {}
-        """Those of the topic's subjects, for the other parts."""
+        """The latest schemas of the topic's subjects, used where no option selects one."""
         for part in PARTS:
             text, message = getattr(args, f"{part}_schema"), getattr(args, f"{part}_message") or ""
             try:
@@ -47,14 +50,14 @@ class SchemaInput:
             self._fixed = self._fields("key", args.key, "--key")
 
     def from_json(self, line: bytes) -> NewRecord:
-        """The record of a line of --json. Raises ValueError."""
+        """Encode a line of --json input as a record. Raises ValueError."""
         row = read_json_line(line, is_strict=True)
         if not isinstance(row, dict):
             return self._encode(row, {})
         row = {name: value for name, value in row.items() if not (self._fixed and name == "key_schema")} | self._fixed
         if self._args.tombstone and row.get("value") == "" and not row.get("value_schema"):
             row["value"] = None
-        # `klamm consume` without a registry has printed the bytes, and they have their schema already.
+        # A line with an offset but no schema comes from `klamm consume` without a registry, and is already encoded.
         unnamed = [part for part in self._latest if f"{part}_schema" not in row and "offset" not in row]
         forms = {part: self._latest[part] for part in unnamed} | self._chosen
         if "value_schema" not in row and "offset" not in row and row.get("value") is not None:
@@ -62,7 +65,7 @@ class SchemaInput:
         return self._encode(row, forms)
 
     def from_text(self, key: bytes | None, value: bytes) -> NewRecord | None:
-        """The record of a plain line, whose parts are JSON if they have a schema. Raises ValueError."""
+        """Encode a plain line as a record. A key or value that has a schema must be JSON. Raises ValueError."""
         self._check_has_schema()
         if key is None and self._forms.get("value") and not value.strip() and not self._args.tombstone:
             return None
@@ -79,7 +82,10 @@ class SchemaInput:
             raise ValueError(f"{name}: {error}; it has a schema, so a text needs quotes") from None
 
     def _check_has_schema(self) -> None:
-        """The option --registry asks for a schema. The variable also applies to topics without one."""
+        """Raise ValueError if --registry was given but the topic has no schema.
+
+        KLAMM_REGISTRY does not require a schema, because it applies to all topics.
+        """
         if self._args.registry and not self._forms:
             subject = f"{self._args.topic}-value"
             raise ValueError(f"the registry has no subject {subject}: pass --value-schema with a file, or with none")
@@ -99,7 +105,7 @@ class SchemaInput:
         choice, topic = parse_choice(text), self._args.topic
         if not text.startswith("subject:") and (kind := SCHEMA_TYPES.get(os.path.splitext(text)[1].lower())):
             content = self._content(kind, text, os.path.dirname(text), (text,))
-            if message and kind == "PROTOBUF":  # so that a wrong name registers nothing
+            if message and kind == "PROTOBUF":  # check the message name before registering anything
                 Schema(0, kind, "", do_at_once(self._registry.schemas.codecs_of(content))).form(message)
             choice = {"id": self._ask(f"{topic}-{part}", "/versions", content)["id"]}
         if choice is None:
@@ -109,7 +115,10 @@ class SchemaInput:
         return do_at_once(find_form(self._registry.schemas.fresh(), topic, part, choice | {"message": message}))
 
     def _content(self, kind: str, path: str, folder: str, outer: tuple[str, ...]) -> dict[str, Any]:
-        """For a registration. As in Confluent's serializers, an imported file has the subject of its name."""
+        """Return the request body that registers a schema file, after registering its Protobuf imports.
+
+        As in Confluent's serializers, the subject of an imported file is its import path.
+        """
         with open(path, "rb") as file:
             text = re.sub(r"\r\n?", "\n", decode_text(file.read(), path))
         references = []

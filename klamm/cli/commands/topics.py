@@ -169,7 +169,7 @@ def _delete_records(client: Client, args: argparse.Namespace) -> None:
     partitions = client.run(partitions_of([args.topic], args.partitions))
     offsets = client.run(find_positions(dict.fromkeys(partitions, args.before)))
     for (_, index), end in offsets.items():
-        if args.before.kind == "offset" and args.before.value > end:  # a typing error must not delete everything
+        if args.before.kind == "offset" and args.before.value > end:  # a typo must not delete everything
             reason = f"{args.topic}-{index} ends at offset {end}; `--before end` deletes all records"
             raise KafkaError(errors.OFFSET_OUT_OF_RANGE, reason)
     starts = client.run(topics.delete_records(offsets))

@@ -1,4 +1,4 @@
-"""`klamm users`: list, create, update and delete the users of SCRAM."""
+"""`klamm users`: list, create, update and delete SCRAM users."""
 
 from __future__ import annotations
 

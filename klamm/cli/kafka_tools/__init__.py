@@ -1,11 +1,11 @@
-"""Kafka's command line tools without a JVM, for init containers, health checks and start scripts.
+"""Kafka's command-line tools without a JVM, for init containers, health checks and startup scripts.
 
-A link to the `klamm` command runs the tool that it is named after, with or without `.sh`:
+A symlink to the `klamm` command runs the tool that it is named after, with or without `.sh`:
 
     ln -s "$(command -v klamm)" /usr/local/bin/kafka-topics
 
-`klamm kafka-topics ...` runs it without a link. Arguments, output, messages and exit status are those of Kafka. An
-option that is not supported is refused, and the message names it. Begin with `options.py` and `get_offsets.py`.
+`klamm kafka-topics ...` runs the tool without a symlink. Arguments, output, messages and exit status match Kafka's. An
+unsupported option is rejected by name. Begin with `options.py` and `get_offsets.py`.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ TOOLS: Final = {
     "ub": "cub",
     "zookeeper-server-start": "zookeeper_server_start",
 }
-"""Tool -> its module here. Each has `run(name, arguments)`, which returns the exit status.
+"""The module that implements each tool. Each has `run(name, arguments)`, which returns the exit status.
 
-Those that connect to a cluster also have `OPTIONS`.
+The tools that connect to a cluster also define `OPTIONS`.
 """
 
 
 def tool_name(path: str) -> str | None:
-    """The tool that a command is named after; None if it is another command."""
+    """Return the name of the Kafka tool that `path` is named after, or None."""
     name = os.path.basename(path).removesuffix(".sh")
     return name if name in TOOLS else None
 

@@ -1,4 +1,4 @@
-"""`kafka-broker-api-versions`: the brokers of a cluster and the versions of their APIs."""
+"""`kafka-broker-api-versions`: lists the brokers of a cluster and their API versions."""
 
 from __future__ import annotations
 

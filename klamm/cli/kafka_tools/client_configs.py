@@ -1,4 +1,4 @@
-"""The part of `kafka-configs` for users, clients and IP addresses: quotas, and credentials for SCRAM."""
+"""The part of `kafka-configs` for users, clients and IP addresses: quotas and SCRAM credentials."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _TYPES: Final = {"users": USER, "clients": CLIENT_ID, "ips": IP}
 _TITLES: Final = {USER: "user-principal", CLIENT_ID: "client-id", IP: "ip"}
 
 Entities = Mapping[str, str | None]
-"""The tool's entity type -> a name: empty for the default, None for all."""
+"""Maps an `--entity-type` to its entity name: "" for the default entity, None for all entities."""
 
 
 def describe_clients(client: Client, entities: Entities) -> None:
@@ -38,7 +38,7 @@ def describe_clients(client: Client, entities: Entities) -> None:
 
 
 def alter_clients(client: Client, entities: Entities, added: Mapping[str, str], deleted: Sequence[str]) -> None:
-    """Raises ToolError before any change, and KafkaError."""
+    """Change quotas or SCRAM credentials. Raises KafkaError, or ToolError for invalid input before anything changes."""
     kind = "clients" if "clients" in entities else next(iter(entities))
     what, known = {
         "users": ("quota and SCRAM credential", (*CLIENT_QUOTAS, *MECHANISMS)),
@@ -84,9 +84,9 @@ def _alter_quotas(client: Client, entity: Entity, added: Mapping[str, str], dele
 
 
 def _credential(mechanism: str, text: str) -> tuple[bytes, int]:
-    """The password and the iterations."""
+    """Parse `iterations=N,password=P` and return the password and the iteration count."""
     parts = re.fullmatch("(?:iterations=(-?[0-9]{1,9}),)?password=(.*)", text)
-    if parts is None:  # Kafka's message has the text, and so the password
+    if parts is None:  # unlike Kafka's message, this one does not echo the password
         raise ToolError(f"Invalid credential property {mechanism}: expected [iterations=N,password=P] or [password=P]")
     iterations = ITERATIONS_MIN if parts[1] in (None, "-1") else int(parts[1])
     if iterations < ITERATIONS_MIN:

@@ -1,4 +1,4 @@
-"""`kafka-configs`: show and change the settings of topics and brokers, and those of users and clients."""
+"""`kafka-configs`: show and change the configs of topics, brokers, users and clients."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from klamm.client.topics import list_topics
 from klamm.kproto.errors import KafkaError, ProtocolError
 
 _KINDS: Final = ("topic", "client", "user", "broker", "ip")
-"""In the order in which Kafka's tool takes their short options."""
+"""The entity kinds, in the order in which Kafka's tool reads their shorthand options, such as --topic."""
 OPTIONS: Final = {
     **CONNECTION_OPTIONS,
     "describe": (None, "show settings"),
@@ -52,7 +52,7 @@ _COMMA: Final = re.compile(r",(?![^\[]*\])")
 def run(name: str, arguments: Sequence[str]) -> int:
     text = "This tool helps to manipulate and describe entity config for a topic, broker, user, client or ip."
     parser = ToolParser(name, text, OPTIONS)
-    # Names and defaults belong to the types in the order of the command line.
+    # The nth name or default belongs to the nth --entity-type, so both options must end up in one list.
     args = parser.parse(["--entity-name=" if word == "--entity-default" else word for word in arguments])
     if args.describe == args.alter:
         parser.error("Command must include exactly one action: --describe, --alter")
@@ -113,7 +113,7 @@ def _entities(args: argparse.Namespace) -> Entities:
 
 
 def _changes(args: argparse.Namespace) -> tuple[dict[str, str], list[str]]:
-    """The settings to add and to reset."""
+    """Return the configs to add and the names of the configs to delete."""
     if args.add_config is None and args.add_config_file is None and args.delete_config is None:
         raise ToolError(
             "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter"

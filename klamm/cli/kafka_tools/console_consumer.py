@@ -105,7 +105,7 @@ def _consumer(client: Client, args: argparse.Namespace) -> Consumer:
     if args.offset in ("earliest", "latest"):
         start = Position(args.offset)
     elif args.offset is not None:
-        # For an offset that has been deleted, Kafka's consumer applies auto.offset.reset.
+        # If the offset has been deleted, Kafka's consumer falls back to auto.offset.reset.
         (first,) = client.run(list_offsets(partitions, EARLIEST)).values()
         start = Position("offset", int(args.offset)) if int(args.offset) >= first.offset else start
     return Consumer(topics, start, group_id=None if indexes else group_id, indexes=indexes, is_committed=is_committed)

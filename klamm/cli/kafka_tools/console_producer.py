@@ -22,7 +22,7 @@ _WITHOUT_EFFECT: Final = (
     "batch-size", "timeout", "max-memory-bytes", "max-partition-memory-bytes", "message-send-max-retries",
     "metadata-expiry-ms", "request-timeout-ms", "retry-backoff-ms", "socket-buffer-size",
 )  # fmt: skip
-"""Options for the buffers and retries of Kafka's producer."""
+"""Buffer and retry options of Kafka's producer, which are accepted and ignored."""
 OPTIONS: Final = {
     **CONNECTION_OPTIONS,
     "topic": ("TOPIC", "the topic"),
@@ -43,12 +43,12 @@ OPTIONS: Final = {
     "max-block-ms": ("MS", "how long to wait for the topic (default: 60000)"),
 }
 _LINE_END: Final = rb"\r\n|\r(?!\Z)|\n"
-"""A final \\r can be the first half of \\r\\n."""
+r"""A \r at the end of a chunk is not a line end yet, because \n may follow."""
 
 
 @dataclass
 class LineFormat:
-    """How a line becomes a record."""
+    """The reader properties that say how to split a line into headers, key and value."""
 
     has_key: bool
     key_separator: bytes
@@ -76,7 +76,7 @@ class LineFormat:
         )
 
     def record(self, line: bytes, number: int) -> NewRecord:
-        """The record of a line. Raises ToolError."""
+        """Parse a line into a record. Raises ToolError."""
         headers = []
         key = None
         if self.has_headers:
@@ -128,7 +128,7 @@ def run(name: str, arguments: Sequence[str]) -> int:
 
 
 def _settings(args: argparse.Namespace) -> tuple[int, int]:
-    """Acks and compression."""
+    """Return the `acks` value and the compression codec id."""
     given = properties(args.command_property + args.producer_property, args.command_config)
     acks = args.request_required_acks or given.get("acks", "all")
     if acks not in ("all", "-1", "0", "1"):
@@ -137,14 +137,14 @@ def _settings(args: argparse.Namespace) -> tuple[int, int]:
         given.get("compression.type", "none") if args.compression_codec is None else args.compression_codec or "gzip"
     )
     try:
-        # Without a response the tool would not notice a refusal: acks=0 waits for the leader, too.
+        # Treat acks=0 as acks=1, because without a response the tool would not notice errors.
         return -1 if acks in ("all", "-1") else 1, codec_id(codec)
     except UnknownCompression:
         raise ToolError(f"Unknown compression name: {codec}") from None
 
 
 def _prompted() -> Iterator[bytes]:
-    """The standard input, with a prompt on a terminal."""
+    """Yield standard input in chunks, and print a prompt before each if it is a terminal."""
     prompt = ">" if sys.stdin.isatty() else ""
     print(prompt, end="", flush=True)
     for chunk in input_chunks():

@@ -1,4 +1,4 @@
-"""`cub`, the utility of Confluent's images, and its successor `ub`: wait for brokers and ports, check variables."""
+"""`cub` and its successor `ub` from Confluent's images: wait for brokers and ports, and check environment variables."""
 
 from __future__ import annotations
 

@@ -33,7 +33,7 @@ _ARGUMENTS: Final = {
     "expire": (("hmac", "expiry-time-period"), ()),
     "describe": ((), ("owner-principal",)),
 }
-"""Action -> its required and its optional options."""
+"""The required and the optional options of each action."""
 _ROW: Final = "\n{:<15} {:<30} {:<15} {:<15} {:<25} {:<15} {:<15} {:<15}"
 
 

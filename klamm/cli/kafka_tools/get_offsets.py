@@ -1,4 +1,4 @@
-"""`kafka-get-offsets`: the offsets of partitions at their ends or at a time."""
+"""`kafka-get-offsets`: prints the earliest or latest offsets of partitions, or their offsets at a timestamp."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from klamm.client.topics import list_topics
 from klamm.kproto.errors import KafkaError, ProtocolError
 
 _TIMES: Final = ("latest", "earliest", "max-timestamp", "earliest-local", "latest-tiered", "earliest-pending-upload")
-"""The names of the timestamps -1, -2 and so on."""
+"""The names of the special ListOffsets timestamps -1, -2 and so on."""
 OPTIONS: Final = {
     **CONNECTION_OPTIONS,
     "topic": ("REGEX", "the topics (default: all)"),
@@ -64,7 +64,7 @@ def _timestamp(text: str) -> int:
 
 
 def _rules(args: argparse.Namespace) -> list[tuple[re.Pattern[str], Container[int]]]:
-    """Topics and their partitions."""
+    """Parse the topic and partition options into (topic pattern, partitions) pairs."""
     if args.topic_partitions is None:
         if not re.fullmatch("([0-9]{1,9}(,[0-9]{1,9})*)?", args.partitions or ""):
             expected = "--partitions expects a comma separated list of numeric partition ids"

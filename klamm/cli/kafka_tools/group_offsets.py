@@ -34,7 +34,7 @@ _DURATION: Final = r"P(?!$)(?:(\d+)D)?(?:T(?!$)(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\
 
 
 def reset_offsets(client: Client, args: argparse.Namespace, group_ids: Sequence[str]) -> None:
-    """Raises ToolError for invalid options, and KafkaError for what Kafka's tool reports with status 0."""
+    """Run `--reset-offsets`. Raises ToolError for invalid options, and KafkaError where Kafka's tool exits with 0."""
     rows = []
     for group_id in group_ids:
         state, committed = _state(client, group_id)
@@ -52,7 +52,7 @@ def reset_offsets(client: Client, args: argparse.Namespace, group_ids: Sequence[
 
 
 def _state(client: Client, group_id: str) -> tuple[str, list[TopicPartition]]:
-    """The state of a group, and the partitions in which it has offsets."""
+    """Return the group's state and the partitions for which it has committed offsets."""
     try:
         group = client.run(groups.describe_group(group_id))
     except KafkaError as error:
@@ -112,7 +112,7 @@ def _position(args: argparse.Namespace) -> Position:
 
 
 def _from_file(args: argparse.Namespace, group_id: str) -> dict[TopicPartition, Position]:
-    """Lines have topic, partition and offset, after a group if the file is for several."""
+    """Read the group's new offsets from a CSV file with lines of the form `[group,]topic,partition,offset`."""
     try:
         with open(args.from_file, "rb") as file:
             rows = [row for row in csv.reader(decode_leniently(file.read()).splitlines()) if row]
@@ -128,7 +128,7 @@ def _from_file(args: argparse.Namespace, group_id: str) -> dict[TopicPartition, 
 
 
 def _csv_cell(value: object) -> str:
-    """In quotes where Kafka's tool has them: for long texts, and for characters before `-`."""
+    """Format a CSV cell. Like Kafka's tool, quote it if it is long or has a character that sorts before `-`."""
     text = str(value)
     return '"' + text.replace('"', '""') + '"' if len(text) > 24 or min(text, default="-") < "-" else text
 
@@ -169,7 +169,7 @@ def _status(error: KafkaError | None) -> str:
 
 
 def _named(client: Client, text: str) -> list[TopicPartition]:
-    """The partitions of `orders` or `orders:0,2`."""
+    """Return the partitions that `orders` or `orders:0,2` selects."""
     name, colon, numbers = text.partition(":")
     if colon:
         return [(name, integer(number, "topic", 32)) for number in numbers.split(",")]
@@ -180,7 +180,7 @@ def _named(client: Client, text: str) -> list[TopicPartition]:
 
 
 def _print_table(rows: Sequence[Iterable[object]], least: Sequence[int]) -> None:
-    """Columns are at least as wide as `least`; all but the last grow with their cells."""
+    """Print a table. `least` has the minimum column widths; all columns but the last grow to fit their cells."""
     cells = [list(map(str, row)) for row in rows]
     widths = [max(width, *(len(row[column]) for row in cells)) for column, width in enumerate(least[:-1])]
     print()

@@ -1,7 +1,7 @@
-"""The command line of Kafka's tools: what their option parser accepts, and the connection that the options describe.
+"""Option parsing and connecting for Kafka's tools, with the behavior of Kafka's own option parser.
 
-Unlike klamm's own commands, invalid arguments give exit status 1, options cannot be abbreviated, and further words are
-ignored.
+Unlike in klamm's commands, invalid arguments give exit status 1, options cannot be abbreviated, and extra positional
+arguments are ignored.
 """
 
 from __future__ import annotations
@@ -26,15 +26,15 @@ _API_TIMEOUT_MS: Final = 60_000
 
 
 class ToolError(ValueError):
-    """The tool ends with status 1 and this message."""
+    """An error that makes the tool print the message and exit with status 1."""
 
 
 class InvalidArgument(ToolError):
-    """The options cannot be used."""
+    """An invalid option or client setting."""
 
 
 class _Once(argparse.Action):
-    """Stores a value, and refuses a second one: argparse would ignore the first."""
+    """An argparse action that rejects a repeated option, instead of silently using the last value."""
 
     def __call__(
         self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: Any, option: str | None = None
@@ -47,9 +47,9 @@ class _Once(argparse.Action):
 
 
 class ToolParser(argparse.ArgumentParser):
-    """Options of a tool. `options` maps their names to placeholder and help text.
+    """The argument parser of a Kafka tool. `options` maps each option name to its placeholder and help text.
 
-    Placeholder None: a flag; `[X]`: with or without a value; `X...`: can be repeated.
+    The placeholder is None for a flag, `[X]` for an optional value, and `X...` for a repeatable option.
     """
 
     def __init__(self, name: str, text: str, options: Mapping[str, tuple[str | None, str]]) -> None:
@@ -67,7 +67,7 @@ class ToolParser(argparse.ArgumentParser):
         self.add_argument("--help", action="store_true", help="print this text")
 
     def parse(self, arguments: Sequence[str]) -> argparse.Namespace:
-        """The options. Ends the process if they are invalid."""
+        """Parse the arguments. Exits with status 1 if they are invalid."""
         args, rest = self.parse_known_args(arguments)
         if unknown := next((word for word in rest if word.startswith("-")), None):
             self.error(f"{unknown.lstrip('-').partition('=')[0]} is not a recognized option")
@@ -81,7 +81,7 @@ class ToolParser(argparse.ArgumentParser):
                 self.error(f'Missing required argument "[{option}]"')
 
     def exclude(self, args: argparse.Namespace, option: str, others: Iterable[str]) -> None:
-        """Refuse `option` together with one of `others`."""
+        """Exit with an error if `option` is combined with one of `others`."""
         for other in sorted(others) if is_given(args, option) else ():
             if other != option and is_given(args, other):
                 self.error(f'Option "[{option}]" can\'t be used with option "[{other}]"')
@@ -98,21 +98,21 @@ def is_given(args: argparse.Namespace, option: str) -> bool:
 
 
 def integer(text: str, option: str, bits: int = 64) -> int:
-    """The value of an option. Raises ToolError."""
+    """Parse an option's value as a signed integer of at most `bits` bits. Raises ToolError."""
     if not re.fullmatch("[-+]?[0-9]{1,19}", text) or int(text).bit_length() >= bits:
         raise ToolError(f"Cannot parse argument '{text}' of option {option}")
     return int(text)
 
 
 def principal(text: str) -> str:
-    """Raises ToolError."""
+    """Check that the principal has the form `Type:name`, and return it. Raises ToolError."""
     if ":" not in text:
         raise ToolError(f"expected a string in format principalType:principalName but got {text}")
     return text.strip()
 
 
 def topic_pattern(text: str) -> re.Pattern[str]:
-    """Kafka also accepts a list with commas, and quotes that a shell left in place. Raises ToolError."""
+    """Compile a topic regex. As in Kafka, commas separate alternatives and quotes are ignored. Raises ToolError."""
     try:
         return re.compile(text.replace(" ", "").strip("\"'").replace(",", "|"))
     except re.error:
@@ -126,7 +126,7 @@ CONNECTION_OPTIONS: Final[Mapping[str, tuple[str | None, str]]] = {
 
 
 def connect(name: str, bootstrap: str | None, config_file: str | None = None) -> Client:
-    """Connect to the cluster; wait for a broker that is still starting. Raises ToolError."""
+    """Connect to the cluster, retrying while the broker is still starting. Raises ToolError."""
     if not bootstrap:
         raise InvalidArgument("--bootstrap-server must be specified")
     try:
@@ -156,7 +156,7 @@ def connect(name: str, bootstrap: str | None, config_file: str | None = None) ->
 
 
 def client_access(config_file: str | None) -> Access:
-    """TLS and SASL as in the settings of --command-config. Raises ToolError."""
+    """Load the TLS and SASL settings from a client properties file. Raises ToolError."""
     return _access(_read(config_file), config_file)
 
 
@@ -168,7 +168,7 @@ def _access(settings: Mapping[str, str], config_file: str | None) -> Access:
 
 
 def properties(entries: Sequence[str], file: str | None = None) -> dict[str, str]:
-    """The entries of an option that can be repeated, as key=value; they override those of a file. Raises ToolError."""
+    """Read the properties in `file`, and override them with the `key=value` entries. Raises ToolError."""
     settings = _read(file)
     for entry in entries:
         key, equals, value = entry.partition("=")
@@ -179,7 +179,7 @@ def properties(entries: Sequence[str], file: str | None = None) -> dict[str, str
 
 
 def _read(path: str | None) -> dict[str, str]:
-    """Raises ToolError."""
+    """Read a properties file, or return {} if `path` is None. Raises InvalidArgument."""
     try:
         return read_settings(path)
     except (OSError, ValueError) as error:

@@ -1,4 +1,4 @@
-"""How `kafka-console-consumer` prints a record."""
+"""Formats records for `kafka-console-consumer`, like Kafka's DefaultMessageFormatter."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _AS_THEY_ARE: Final = ("StringDeserializer", "ByteArrayDeserializer")
 
 
 def deserializer(class_name: str) -> Callable[[bytes], bytes]:
-    """The function that makes text of data as Kafka's deserializer does. Raises ToolError."""
+    """Return a function that formats bytes like the named Kafka deserializer. Raises ToolError."""
     name = class_name.rpartition(".")[2]
     if name in _AS_THEY_ARE:
         return bytes
@@ -32,7 +32,7 @@ def deserializer(class_name: str) -> Callable[[bytes], bytes]:
 
 
 class RecordText:
-    """`given`: the properties of the command line. Raises ToolError for those that are not supported."""
+    """Formats records according to the formatter properties. The constructor raises ToolError for unsupported ones."""
 
     def __init__(self, given: Mapping[str, str]) -> None:
         def is_set(name: str, default: str = "false") -> bool:
@@ -52,7 +52,7 @@ class RecordText:
         self._null = given.get("null.literal", "null").encode()
 
     def of(self, consumed: Consumed) -> bytes:
-        """The record with its separators."""
+        """Format a record, including the line separator."""
         (_, partition), record, is_log_append_time = consumed
         parts = []
         if self._has_timestamp:

@@ -1,4 +1,4 @@
-"""`kafka-server-start FILE [--override KEY=VALUE]...`: `klamm start` with that settings file."""
+"""`kafka-server-start FILE [--override KEY=VALUE]...`: runs `klamm start` with that config file."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def run(name: str, arguments: Sequence[str]) -> int:
 
 
 def print_started(node_id: int) -> None:
-    """Print the lines of Kafka's log that start scripts and testcontainers wait for."""
+    """Print the Kafka log lines that startup scripts and Testcontainers wait for."""
     print(
         f"[BrokerLifecycleManager id={node_id}] The broker has been unfenced. Transitioning from RECOVERY to RUNNING.",
         f"[KafkaServer id={node_id}] started (kafka.server.KafkaServer)",

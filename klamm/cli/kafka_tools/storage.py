@@ -85,7 +85,8 @@ def _format(args: argparse.Namespace) -> int:
             "--standalone."
         )
     for credential in args.add_scram:
-        parse_credential(credential, SystemEntropy().uuid)  # a wrong one is refused also if nothing is to be formatted
+        # Reject an invalid credential even if nothing needs formatting.
+        parse_credential(credential, SystemEntropy().uuid)
     found = _formatted(config)
     for path, properties in found.items():
         if properties is None:
@@ -135,7 +136,7 @@ def _info(args: argparse.Namespace) -> int:
 
 
 def _formatted(config: BrokerConfig) -> dict[str, MetaProperties | None]:
-    """Log directory -> its properties, None if it is not formatted."""
+    """Return each log directory's `meta.properties`, or None for a directory that is not formatted."""
     from klamm.log.disk.disk import RealDisk
 
     return {path: read(RealDisk(), os.path.join(path, FILE)) for path in config.log_dirs}

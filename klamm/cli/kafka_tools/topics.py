@@ -217,7 +217,7 @@ _RUN: Final = {"list": _list, "describe": _describe, "create": _create, "alter":
 
 
 def _matching(client: Client, args: argparse.Namespace, *, is_required: bool = True) -> list[Topic]:
-    """The topics that the options select."""
+    """Return the topics that the options select."""
     topics = [topic for topic in client.run(list_topics()) if not (args.exclude_internal and topic.is_internal)]
     if args.topic_id is not None:
         selected = [topic for topic in topics if topic.topic_id == args.topic_id]
@@ -244,7 +244,7 @@ def _number(args: argparse.Namespace, option: str, message: str, largest: int = 
 
 
 def _assignments(text: str | None) -> dict[int, list[int]]:
-    """Partition -> replicas, from `1:2,2:3`."""
+    """Parse a replica assignment such as `1:2,2:3` into a dict from partition to replicas."""
     if text is None:
         return {}
     assignments = {}

@@ -1,6 +1,6 @@
-"""`zookeeper-server-start FILE`: opens the port `clientPort` of the file, and nothing more.
+"""`zookeeper-server-start FILE`: a stub that only listens on the file's `clientPort`.
 
-klamm needs no ZooKeeper, but start scripts from before KRaft start one and wait for its port.
+klamm needs no ZooKeeper, but pre-KRaft startup scripts start one and wait for its port.
 """
 
 from __future__ import annotations
@@ -57,4 +57,4 @@ def _respond(connection: socket.socket) -> None:
             if connection.recv(4) == b"ruok":
                 connection.sendall(b"imok")
         except OSError:
-            pass  # the client is gone, or silent
+            pass  # the client disconnected or sent nothing

@@ -1,4 +1,4 @@
-"""`klamm log dump`: shows the content of data files like kafka-dump-log, as text or JSON."""
+"""`klamm log dump`: prints the contents of data files as text or JSON, like `kafka-dump-log`."""
 
 from __future__ import annotations
 
@@ -122,7 +122,7 @@ def _options(args: argparse.Namespace, progress: object) -> DumpOptions:
 
 
 def _files(disk: Disk, paths: Iterable[str]) -> tuple[list[DataFile], int]:
-    """The files to read, and the exit status for invalid paths."""
+    """Return the data files under `paths`, and an exit status that is 2 if a path was invalid."""
     from klamm.log.tools.dump.data_files import data_file, find_files
 
     found: list[DataFile] = []

@@ -1,4 +1,6 @@
-"""The facts of a dump as text. Each fact is one line, so files of any size are shown while they are read."""
+"""Formats the entries ("facts") of a log dump as text, one line each, so that output is streamed for files
+of any size.
+"""
 
 from __future__ import annotations
 
@@ -13,14 +15,14 @@ _Fact = dict[str, Any]
 
 
 def fact_lines(fact: _Fact) -> Iterator[str]:
-    """The text of a fact."""
+    """Yield the text line for a dump entry, if it has one."""
     line = _LINES[fact["fact"]](fact)
     if line is not None:
         yield line
 
 
 def time_text(timestamp: int) -> str:
-    """Milliseconds since 1970 as ISO 8601 in UTC; '-' for -1, and the number itself if it is no valid date."""
+    """Format a millisecond timestamp as ISO 8601 in UTC. Returns '-' for -1, and the number for an invalid date."""
     if timestamp < 0:
         return "-" if timestamp == -1 else str(timestamp)
     try:

@@ -1,4 +1,4 @@
-"""`klamm log repair`: repairs data directories that no broker uses. Damaged data is moved to other files."""
+"""`klamm log repair`: repairs the data directories of a stopped broker. Damaged data is moved to quarantine files."""
 
 from __future__ import annotations
 
@@ -131,7 +131,7 @@ def _finish(
             print("\n".join(["left: " + finding_lines(finding)[0]]))
         print(f"{actions.count} steps done; {f'{len(left)} findings left' if left else 'everything is repaired'}")
     if args.dry_run:
-        return 1 if actions.left or (bad and not actions.count) else 0  # such as a folder that is no data directory
+        return 1 if actions.left or (bad and not actions.count) else 0  # for example, not a data directory
     return 1 if left else 0
 
 

@@ -104,7 +104,7 @@ def check(
             single.append(DirectoryChecked(parent, partitions={name: partition}))
             continue
         lock = f"{path}/{LOCK}"
-        # Do not open a lock file that this process has locked: closing it would release the lock.
+        # Do not open a lock file that this process has locked, because closing it would release the lock.
         is_running = not has_lock and disk.exists(lock) and disk.is_locked(lock)
         whole.append(check_directory(disk, path, report, is_running=is_running, is_deep=is_deep, progress=progress))
     storage = check_storage(disk, whole, report) if whole else None
@@ -112,7 +112,7 @@ def check(
 
 
 def size_of(disk: ReadOnlyDisk, path: str) -> int:
-    """The total size of the segments in a directory, for the progress bar. Raises OSError."""
+    """Return the total size of the segments under a directory, for the progress bar. Raises OSError."""
     total = 0
     for name in disk.list_directory(path):
         inner = f"{path}/{name}"
@@ -127,7 +127,7 @@ def size_of(disk: ReadOnlyDisk, path: str) -> int:
 
 
 def finding_lines(finding: Finding) -> list[str]:
-    """A finding as text."""
+    """Format a finding as two lines: the problem, and what a broker would do about it at startup."""
     where = finding.file
     if finding.position is not None:
         where += f" at byte {finding.position}"
