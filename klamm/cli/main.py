@@ -75,7 +75,9 @@ def parser(only: str | None = None) -> argparse.ArgumentParser:
     top = _Parser(
         prog="klamm",
         description="A Kafka-compatible server for any Kafka client.",
-        epilog=_EPILOG.format(tools=",\n  ".join(", ".join(tools[at : at + 4]) for at in range(0, len(tools), 4))),
+        epilog=_EPILOG.format(
+            tools=",\n  ".join(", ".join(tools[start : start + 4]) for start in range(0, len(tools), 4))
+        ),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     top.add_argument("--version", action="version", version=f"klamm {__version__}")

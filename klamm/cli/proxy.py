@@ -141,16 +141,16 @@ def _check_options(args: argparse.Namespace) -> None:
         setattr(args, name, False if getattr(args, name) is True else None)
 
     names = dict.fromkeys(name for options in _OPTIONS.values() for name in options)
-    given = [name for name in names if getattr(args, name) is not None and getattr(args, name) is not False]
-    for name in given:
+    present = [name for name in names if getattr(args, name) is not None and getattr(args, name) is not False]
+    for name in present:
         if name not in _OPTIONS[args.action]:
             others = " and ".join(command(action) for action, options in _OPTIONS.items() if name in options)
             ignore(name, f"is an option of {others}, not of {command(args.action)}")
         elif getattr(args, name) == "":
             raise RuleError(f"{option(name)} must not be empty")
-        elif name in _REQUIRES and set(_REQUIRES[name]).isdisjoint(given):
+        elif name in _REQUIRES and set(_REQUIRES[name]).isdisjoint(present):
             ignore(name, f"requires {' or '.join(map(option, _REQUIRES[name]))}")
-        elif name in _TLS and "command_config" in given:
+        elif name in _TLS and "command_config" in present:
             raise RuleError(f"{option(name)} cannot be combined with --command-config: put its settings into that file")
     if args.action == "show" and args.show == "none":
         raise RuleError("klamm proxy show requires --show summary or --show full")

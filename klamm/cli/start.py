@@ -208,14 +208,14 @@ def _add_process_arguments(parser: argparse.ArgumentParser) -> None:
 
 def spec_of(args: argparse.Namespace, base: ClusterSpec) -> ClusterSpec:
     """Return `base`, overridden by the command-line options. Raises ValueError."""
-    given = {name: value for name in ClusterSpec._fields if (value := getattr(args, name, None)) is not None}
+    options = {name: value for name in ClusterSpec._fields if (value := getattr(args, name, None)) is not None}
     features = dict(base.features)
     for entry in args.feature:
         name, equals, level = entry.partition("=")
         if not equals or not level.isdecimal():
             raise ValueError(f"--feature must have the form NAME=LEVEL with a number, not {entry!r}")
         features[name] = int(level)
-    return base._replace(**given, settings={**base.settings, **parse_overrides(args.override)}, features=features)
+    return base._replace(**options, settings={**base.settings, **parse_overrides(args.override)}, features=features)
 
 
 def read_spec(args: argparse.Namespace) -> ClusterSpec:

@@ -124,30 +124,30 @@ class Client:
         result: Any = None
         while True:
             try:
-                wish = operation.throw(result) if isinstance(result, KafkaError) else operation.send(result)
+                effect = operation.throw(result) if isinstance(result, KafkaError) else operation.send(result)
             except StopIteration as done:
                 return done.value  # type: ignore[no-any-return]
             try:
-                result = None if wish is None else self._fulfil(wish)
+                result = None if effect is None else self._fulfil(effect)
             except KafkaError as error:
                 result = error
 
-    def _fulfil(self, wish: object) -> Any:
-        match wish:
+    def _fulfil(self, effect: object) -> Any:
+        match effect:
             case Send():
-                return self._send(wish)
+                return self._send(effect)
             case list():
-                return self._send_all(wish)
+                return self._send_all(effect)
             case FindLeaders():
-                return self._find_leaders(wish)
+                return self._find_leaders(effect)
             case FindCoordinator():
-                return self._find_coordinator(wish.group_id)
+                return self._find_coordinator(effect.group_id)
             case FindCoordinators():
                 return [broker.node_id for broker in self.metadata().brokers]
             case Offload():
-                return wish.function()
-        assert isinstance(wish, Backoff)
-        pause_ms = wish.pause_ms(self._clock.monotonic() * 1000, self.retry_s * 1000)
+                return effect.function()
+        assert isinstance(effect, Backoff)
+        pause_ms = effect.pause_ms(self._clock.monotonic() * 1000, self.retry_s * 1000)
         if pause_ms is not None:
             self._forget()
             self._clock.sleep(pause_ms / 1000)
@@ -187,16 +187,16 @@ class Client:
         self._topics.clear()
         self._coordinators.clear()
 
-    def _find_leaders(self, wish: FindLeaders) -> dict[str, TopicLeaders | KafkaError]:
+    def _find_leaders(self, lookup: FindLeaders) -> dict[str, TopicLeaders | KafkaError]:
         now_s = self._clock.monotonic()
         topics: dict[str, TopicLeaders | KafkaError] = {
             name: self._topics[name][1]
-            for name in wish.topics
+            for name in lookup.topics
             if name in self._topics and now_s < self._topics[name][0]
         }
-        missing = [name for name in wish.topics if name not in topics]
+        missing = [name for name in lookup.topics if name not in topics]
         try:
-            rows = self.metadata(missing, is_creating=wish.is_creating).topics if missing else []
+            rows = self.metadata(missing, is_creating=lookup.is_creating).topics if missing else []
         except KafkaError as error:
             return topics | dict.fromkeys(missing, error)
         for row in rows:

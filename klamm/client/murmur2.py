@@ -8,8 +8,8 @@ def murmur2(data: bytes) -> int:
     mask, m = 0xFFFFFFFF, 0x5BD1E995
     value = 0x9747B28C ^ len(data)
     end = len(data) & ~3
-    for at in range(0, end, 4):
-        k = int.from_bytes(data[at : at + 4], "little") * m & mask
+    for start in range(0, end, 4):
+        k = int.from_bytes(data[start : start + 4], "little") * m & mask
         value = (value * m & mask) ^ ((k ^ (k >> 24)) * m & mask)
     if end < len(data):
         value = (value ^ int.from_bytes(data[end:], "little")) * m & mask

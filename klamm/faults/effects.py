@@ -52,6 +52,6 @@ def effect_on(rule: Rule, chunks: Chunks, entropy: Entropy) -> Effect:
 def _garbled(data: bytes, count: int, entropy: Entropy) -> bytes:
     out = bytearray(data)
     for _ in range(min(count, _GARBLED_MAX) if len(out) > _GARBLE_FROM else 0):
-        at = _GARBLE_FROM + entropy.randrange(len(out) - _GARBLE_FROM)
-        out[at] ^= 1 + entropy.randrange(255)
+        position = _GARBLE_FROM + entropy.randrange(len(out) - _GARBLE_FROM)
+        out[position] ^= 1 + entropy.randrange(255)
     return bytes(out)

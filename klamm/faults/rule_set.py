@@ -84,15 +84,15 @@ class RuleSet:
     """An ordered list of fault rules."""
 
     def __init__(
-        self, given: Sequence[Rule], entropy: Entropy, names: TopicLookup, sessions: Sessions | None = None
+        self, initial_rules: Sequence[Rule], entropy: Entropy, names: TopicLookup, sessions: Sessions | None = None
     ) -> None:
         self._entropy, self._names = entropy, names
         self.sessions = sessions or Sessions()
-        self.replace(given)
+        self.replace(initial_rules)
 
-    def replace(self, given: Sequence[Rule]) -> None:
-        self.rules = list(given)
-        for rule in given:
+    def replace(self, new_rules: Sequence[Rule]) -> None:
+        self.rules = list(new_rules)
+        for rule in new_rules:
             rule.seed_from(self._entropy)
 
     def match(self, connection_id: int, request: MatchedRequest, node_id: int = -1) -> Match:

@@ -48,20 +48,20 @@ def software_of(client: Client, state: ClusterState, timeout_s: float) -> dict[i
             responses[node.node_id] = client.run(_versions())
         elif node.address and not node.is_fenced and not node.is_silent:
             responses[node.node_id] = client.probe(node.address, _REQUEST, timeout_s, is_broker=BROKER in node.roles)
-    found = {node_id: _software(one) for node_id, one in responses.items() if one is not None and not one.error_code}
-    unnamed = [node for node in state.nodes if node.node_id in found and found[node.node_id].engine == KAFKA]
+    software = {node_id: _software(one) for node_id, one in responses.items() if one is not None and not one.error_code}
+    unnamed = [node for node in state.nodes if node.node_id in software and software[node.node_id].engine == KAFKA]
     for node in sorted(unnamed, key=lambda node: BROKER not in node.roles):
         if BROKER not in node.roles:
-            found[node.node_id] = EARLIER_KLAMM if EARLIER_KLAMM in found.values() else found[node.node_id]
+            software[node.node_id] = EARLIER_KLAMM if EARLIER_KLAMM in software.values() else software[node.node_id]
             continue
         try:
-            found[node.node_id] = client.run(_by_loggers(node.node_id, found[node.node_id]))
+            software[node.node_id] = client.run(_by_loggers(node.node_id, software[node.node_id]))
         except KafkaError as error:
             if error.code == errors.CLUSTER_AUTHORIZATION_FAILED:  # the unverified name is good enough for a status
-                found[node.node_id] = found[node.node_id]._replace(engine=OTHER)
+                software[node.node_id] = software[node.node_id]._replace(engine=OTHER)
             else:
-                del found[node.node_id]
-    return found
+                del software[node.node_id]
+    return software
 
 
 def _by_loggers(node_id: int, kafka: Software) -> Operation[Software]:

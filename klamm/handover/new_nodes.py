@@ -59,7 +59,7 @@ _REPLICA_COUNTS: Final = {
 
 def design(client: Client, state: ClusterState, old_ids: Collection[int], wishes: HandOverOptions) -> TargetCluster:
     """Plan the nodes that replace `old_ids`. The result has no nodes if an obstacle prevents planning them."""
-    result = TargetCluster(state.cluster_id)
+    target = TargetCluster(state.cluster_id)
     old = [node for node in state.nodes if node.node_id in old_ids]
     described = {}
     for node in (node for node in old if BROKER in node.roles):
@@ -69,40 +69,40 @@ def design(client: Client, state: ClusterState, old_ids: Collection[int], wishes
                 name
             ]
         except KafkaError as error:
-            result.refuse(f"cannot read the settings of broker {node.node_id} ({error}): it must run, and allow that")
-    if result.obstacles or not described:
-        return result
-    result.old_controllers = [
+            target.refuse(f"cannot read the settings of broker {node.node_id} ({error}): it must run, and allow that")
+    if target.obstacles or not described:
+        return target
+    target.old_controllers = [
         address_text(*address) for text in state.quorum.addresses.values() if (address := parse_address(text))
     ]
-    models = inherited(described, state, wishes, result)
+    models = inherited(described, state, wishes, target)
     first = next(node for node in old if node.node_id in models)
-    result.client_listener = _client_listener(first, models[first.node_id])
-    check_access(client, models[first.node_id], wishes, result)
+    target.client_listener = _client_listener(first, models[first.node_id])
+    check_access(client, models[first.node_id], wishes, target)
     voters = {voter.node_id for voter in state.quorum.voters}
     has_separate = any(node.node_id in voters and BROKER not in node.roles for node in old)
     if has_separate:
-        result.note("clients cannot read the settings of separate controllers: all new nodes get those of the brokers")
+        target.note("clients cannot read the settings of separate controllers: all new nodes get those of the brokers")
     observers = [each.node_id for each in state.quorum.observers]
     first_id = max(*(node.node_id for node in state.nodes), *observers, 0) + 1
     roles = _roles(len(models), len(voters), has_separate, first_id, wishes)
     hosts = _hosts(first, len(roles), wishes)
-    _check_reach(hosts, result)
-    placed = _place(roles, hosts, list(models.values()), wishes, result)
-    _describe_replicas(placed, wishes, result)
+    _check_reach(hosts, target)
+    placed = _place(roles, hosts, list(models.values()), wishes, target)
+    _describe_replicas(placed, wishes, target)
     try:
-        result.nodes = _nodes(placed, dict(zip(roles, hosts, strict=True)), wishes, result)
+        target.nodes = _nodes(placed, dict(zip(roles, hosts, strict=True)), wishes, target)
     except ValueError as error:
-        result.refuse(str(error))
-    return result
+        target.refuse(str(error))
+    return target
 
 
 def _nodes(
-    placed: Mapping[int, Settings], hosts: Mapping[int, str], wishes: HandOverOptions, result: TargetCluster
+    placed: Mapping[int, Settings], hosts: Mapping[int, str], wishes: HandOverOptions, target: TargetCluster
 ) -> list[NewNode]:
     """Apply overrides and bootstrap servers to the settings, validate them and return the nodes. Raises ValueError."""
     for node_id in sorted({int(name.partition(":")[0]) for name in wishes.overrides if ":" in name} - placed.keys()):
-        result.refuse(f"--override names node {node_id}, but the new nodes are {', '.join(map(str, placed))}")
+        target.refuse(f"--override names node {node_id}, but the new nodes are {', '.join(map(str, placed))}")
     registries = {host: itertools.count(wishes.registry_port or 0) for host in hosts.values()}
     nodes = []
     for node_id, settings in placed.items():
@@ -113,15 +113,15 @@ def _nodes(
             next(registries[hosts[node_id]]) if wishes.registry_port and BROKER in settings["process.roles"] else None
         )
         if port is not None and wishes.is_local and not (port <= PORT_MAX and is_free(DEFAULT_HOST, port)):
-            result.refuse(f"port {port} is not free for the registry of node {node_id}: choose another --registry PORT")
-        nodes.append(node_of(node_id, settings, wishes, result.client_listener, port))
+            target.refuse(f"port {port} is not free for the registry of node {node_id}: choose another --registry PORT")
+        nodes.append(node_of(node_id, settings, wishes, target.client_listener, port))
     # Nodes join through the old controllers, and find the new ones after these have left.
     new = [address_text(*node.controller_listener[1:]) for node in nodes if node.controller_listener]
     for node_id, settings in placed.items():
-        settings.setdefault(BOOTSTRAP, ",".join([*new, *result.old_controllers]))
-        if not result.obstacles:
-            _validate(node_id, settings, wishes, result)
-    check_quorum([node.settings for node in nodes if node.controller_listener], result)
+        settings.setdefault(BOOTSTRAP, ",".join([*new, *target.old_controllers]))
+        if not target.obstacles:
+            _validate(node_id, settings, wishes, target)
+    check_quorum([node.settings for node in nodes if node.controller_listener], target)
     return nodes
 
 
@@ -157,11 +157,11 @@ def _is_here(host: str) -> bool:
     return is_free(host, 0)
 
 
-def _check_reach(hosts: Sequence[str], result: TargetCluster) -> None:
+def _check_reach(hosts: Sequence[str], target: TargetCluster) -> None:
     remote = [host for host in hosts if not _is_here(host)]
-    hidden = [each for each in result.old_controllers if each.rpartition(":")[0].strip("[]") in LOOPBACK_HOSTS]
+    hidden = [each for each in target.old_controllers if each.rpartition(":")[0].strip("[]") in LOOPBACK_HOSTS]
     if remote and hidden:
-        result.refuse(
+        target.refuse(
             f"a node on {remote[0]} cannot reach the controller at {hidden[0]}: start the old nodes with `listeners` "
             "on addresses of the network, or hand over to nodes on this machine first"
         )
@@ -172,11 +172,11 @@ def _place(
     hosts: Sequence[str],
     models: Sequence[Settings],
     wishes: HandOverOptions,
-    result: TargetCluster,
+    target: TargetCluster,
 ) -> dict[int, Settings]:
     """Return each new node's settings: a copy of an old broker's, with its own id, listeners and log directories."""
-    ports = {host: _ports(host, wishes, result) for host in hosts}
-    local = _ports(next((host for host in hosts if _is_here(host)), ""), wishes, result)
+    ports = {host: _ports(host, wishes, target) for host in hosts}
+    local = _ports(next((host for host in hosts if _is_here(host)), ""), wishes, target)
     ports |= {host: local for host in hosts if _is_here(host)}
     nodes = list(zip(roles, hosts, itertools.cycle(models), strict=False))
     # Allocate the client ports first, so that they are consecutive.
@@ -186,11 +186,11 @@ def _place(
         old = addresses_in(model.get(LISTENERS, "PLAINTEXT://:9092"))
         for_controllers = split_list(model[CONTROLLER_NAMES].upper())
         names = [name for name in old if name not in for_controllers] if BROKER in roles[node_id] else []
-        names.sort(key=lambda name: name != result.client_listener)
+        names.sort(key=lambda name: name != target.client_listener)
         names += for_controllers if CONTROLLER in roles[node_id] else ()
         new = {name: Address(host, next(ports[host]) if index else first[node_id]) for index, name in enumerate(names)}
         # Keep loopback and wildcard bind addresses, unless --hosts needs the listener to be reachable from outside.
-        moved = names if not all(map(_is_here, hosts)) else [result.client_listener] if wishes.hosts else []
+        moved = names if not all(map(_is_here, hosts)) else [target.client_listener] if wishes.hosts else []
         bound = {
             name: Address(old[name].host, port)
             for name, (_, port) in new.items()
@@ -214,14 +214,14 @@ def _listed(addresses: Mapping[str, Address]) -> str:
     return ",".join(f"{name}://{address_text(*address)}" for name, address in addresses.items())
 
 
-def _ports(host: str, wishes: HandOverOptions, result: TargetCluster) -> Iterator[int]:
+def _ports(host: str, wishes: HandOverOptions, target: TargetCluster) -> Iterator[int]:
     """Yield the ports for one machine.
 
     The search for free ports starts at a hash of the directory, so a dry run shows the same ports as the real run.
     """
     is_here = _is_here(host)
     if wishes.is_local and not is_here:
-        result.refuse(f"--start starts nodes on this machine, and {host} is not one of its addresses")
+        target.refuse(f"--start starts nodes on this machine, and {host} is not one of its addresses")
     if wishes.port is None and is_here:
         start = _FREE_PORTS[zlib.crc32(bytes(wishes.directory)) % len(_FREE_PORTS)]
         yield from (port for port in range(start, PORT_MAX) if is_free(host, port))
@@ -229,11 +229,11 @@ def _ports(host: str, wishes: HandOverOptions, result: TargetCluster) -> Iterato
     for port in itertools.count(wishes.port or DEFAULT_PORT):
         if is_checked and not (port <= PORT_MAX and is_free(host, port)):
             is_checked = False  # report only the first occupied port
-            result.refuse(f"port {port} of {host} is not free: choose another --port")
+            target.refuse(f"port {port} of {host} is not free: choose another --port")
         yield min(port, PORT_MAX)
 
 
-def _describe_replicas(placed: Mapping[int, Settings], wishes: HandOverOptions, result: TargetCluster) -> None:
+def _describe_replicas(placed: Mapping[int, Settings], wishes: HandOverOptions, target: TargetCluster) -> None:
     """Fit the replication settings to the number of new brokers, and add a note about replication factors left at 1."""
     brokers = sum(BROKER in settings["process.roles"] for settings in placed.values())
     lowered, single = set(), set()
@@ -248,15 +248,15 @@ def _describe_replicas(placed: Mapping[int, Settings], wishes: HandOverOptions, 
             elif count == 1 < brokers and name.endswith("factor"):
                 single.add(name)
     if lowered:
-        result.note(f"lowered to {brokers}, the number of new brokers: {', '.join(sorted(lowered))}")
+        target.note(f"lowered to {brokers}, the number of new brokers: {', '.join(sorted(lowered))}")
     if single:
-        result.note(
+        target.note(
             f"new topics still get one replica, although there are {brokers} brokers ({', '.join(sorted(single))}): "
             "--replication-factor changes that"
         )
 
 
-def _validate(node_id: int, settings: Settings, wishes: HandOverOptions, result: TargetCluster) -> None:
+def _validate(node_id: int, settings: Settings, wishes: HandOverOptions, target: TargetCluster) -> None:
     """Add an obstacle if the node would not start with these settings.
 
     klamm's validation matches Kafka's, except that plugin classes and their settings are only allowed for Kafka nodes.
@@ -270,4 +270,4 @@ def _validate(node_id: int, settings: Settings, wishes: HandOverOptions, result:
         )
         if not (is_plugin and wishes.engine == KAFKA):
             cause = str(error).replace(" (command line)", "")
-            result.refuse(f"node {node_id} would not start: {cause}. --override changes a setting")
+            target.refuse(f"node {node_id} would not start: {cause}. --override changes a setting")

@@ -144,8 +144,8 @@ def check_quorum(controllers: Sequence[Mapping[str, str]], design: TargetCluster
         login = listener.of(settings.get("sasl.mechanism.controller.protocol", "GSSAPI")).name(JAAS_CONFIG)
         if listener.protocol == PLAINTEXT or (listener.protocol == "SSL" and listener.get(CLIENT_AUTH) == "none"):
             user = ANONYMOUS
-        elif found := re.search(r'\busername\s*=\s*"([^"]+)"', settings.get(login, "")):
-            user = f"User:{found[1]}"
+        elif match := re.search(r'\busername\s*=\s*"([^"]+)"', settings.get(login, "")):
+            user = f"User:{match[1]}"
         else:
             design.note(f"the users of the new controllers must be in {SUPER_USERS}, or they cannot start again")
             continue

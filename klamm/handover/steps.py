@@ -224,12 +224,12 @@ class HandOver:
         targets = self._targets = {
             key: ids if key in moving else self._targets.get(key, ids) for key, ids in targets.items()
         }
-        begun = [key for key in self._due(targets) if key not in moving][: max(MOVING_MAX - len(moving), 0)]
-        if is_throttled and (names := {topic for topic, _ in (*moving, *begun)} - self._throttled):
+        starting = [key for key in self._due(targets) if key not in moving][: max(MOVING_MAX - len(moving), 0)]
+        if is_throttled and (names := {topic for topic, _ in (*moving, *starting)} - self._throttled):
             self.client.run(throttle.apply_to(sorted(names)))
             self._throttled |= names
-        if begun:
-            request = topics.reassign({key: targets[key] for key in begun}, keeps_count=factor is None)
+        if starting:
+            request = topics.reassign({key: targets[key] for key in starting}, keeps_count=factor is None)
             for (topic, index), error in self.client.run(request).items():
                 if error.code not in _OVERTAKEN:
                     raise KafkaError(error.code, f"{topic}-{index} cannot move: {error.message}")

@@ -26,19 +26,19 @@ def inflated(body: bytes, coding: str) -> Iterator[bytes]:
     # Some clients send raw deflate. A zlib header is recognized by its two bytes being a multiple of 31.
     has_header = body[0] & 0x0F == zlib.DEFLATED and int.from_bytes(body[:2]) % 31 == 0
     form = _GZIP_FORMAT if coding == GZIP else zlib.MAX_WBITS if has_header else -zlib.MAX_WBITS
-    stream, at = zlib.decompressobj(form), 0
+    stream, position = zlib.decompressobj(form), 0
     while True:
-        data = body[at : at + _INPUT_BYTES]
+        data = body[position : position + _INPUT_BYTES]
         try:
             piece = stream.decompress(data, _OUTPUT_BYTES)
         except zlib.error as error:
             raise ValueError(str(error).rpartition(": ")[2]) from None
-        at += len(data) - len(stream.unused_data if stream.eof else stream.unconsumed_tail)
+        position += len(data) - len(stream.unused_data if stream.eof else stream.unconsumed_tail)
         yield piece
         if not stream.eof:
             if not data and not piece:
                 raise ValueError("it is incomplete")
-        elif at == len(body):
+        elif position == len(body):
             return
         elif coding == GZIP:  # a file can have several members
             stream = zlib.decompressobj(form)

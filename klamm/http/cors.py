@@ -115,15 +115,15 @@ def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
 
 def _parse_origin(text: str) -> str:
     """Validate an --http-origin value and normalize it to the form that browsers send. Raises ValueError."""
-    found = re.fullmatch(_ORIGIN, text.strip().lower())
-    name = found and _in_ascii(found["name"])
-    if not found or not name or not 0 < int(found["port"] or 1) <= _PORT_MAX:
+    match = re.fullmatch(_ORIGIN, text.strip().lower())
+    name = match and _in_ascii(match["name"])
+    if not match or not name or not 0 < int(match["port"] or 1) <= _PORT_MAX:
         raise ValueError(
             f"--http-origin: {text!r} is not valid; expected a scheme, a host and an optional port, such as "
             "http://localhost:3000, without a path or a wildcard"
         )
-    has_port = found["port"] and int(found["port"]) != _DEFAULT_PORTS.get(found["scheme"])
-    return f"{found['scheme']}://{name}" + (f":{int(found['port'])}" if has_port else "")
+    has_port = match["port"] and int(match["port"]) != _DEFAULT_PORTS.get(match["scheme"])
+    return f"{match['scheme']}://{name}" + (f":{int(match['port'])}" if has_port else "")
 
 
 def _parse_host(text: str) -> str:

@@ -59,10 +59,10 @@ class Routes(Generic[H]):
 
         A trailing slash is ignored. Raises InvalidPathError.
         """
-        found = _match(self._root, split_path(path), 0, {})
-        if found is None:
+        match = _match(self._root, split_path(path), 0, {})
+        if match is None:
             return None
-        node, names = found
+        node, names = match
         return Found(node.methods.get(method), names, list(node.methods))
 
 
@@ -91,8 +91,8 @@ def _match(
     if index == len(segments):
         return (node, names) if node.methods else None
     following = node.fixed.get(segments[index])
-    if following is not None and (found := _match(following, segments, index + 1, names)) is not None:
-        return found
+    if following is not None and (match := _match(following, segments, index + 1, names)) is not None:
+        return match
     if node.named is None:
         return None
     return _match(node.named, segments, index + 1, {**names, node.named.name: segments[index]})

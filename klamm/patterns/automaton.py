@@ -63,19 +63,19 @@ class Automaton:
             # Assertions only need to know whether the previous character exists and is a word character.
             kind = before if before == _END else "w" if before in WORD else "."
             key = states, kind, char
-            found = self._combined.get(key)
-            if found is None:
-                found = yield from self._advance(states, kind, char)
+            next_states = self._combined.get(key)
+            if next_states is None:
+                next_states = yield from self._advance(states, kind, char)
                 if self._remembered > _REMEMBERED_MAX:
                     self._combined, self._remembered = {}, 0
-                self._combined[key] = found
-                self._remembered += len(found) + 10
+                self._combined[key] = next_states
+                self._remembered += len(next_states) + 10
                 yield
             elif self._pace.is_over():
                 yield
-            if not found:
+            if not next_states:
                 return False
-            states, before = found, char
+            states, before = next_states, char
         return True
 
     def _advance(self, states: frozenset[int], before: str, char: str) -> Work[frozenset[int]]:

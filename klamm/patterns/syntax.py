@@ -237,8 +237,8 @@ class _Parser:
         if kind in _ASSERTIONS:
             self._at += 2
             self._add(Assertion(_ASSERTIONS[kind]))
-        elif (found := self._escaped_class()) is not None:
-            self._add(Chars(found))
+        elif (test := self._escaped_class()) is not None:
+            self._add(Chars(test))
         else:
             self._add_literal(self._escaped_char())
 
@@ -257,11 +257,11 @@ class _Parser:
             if end < 0:
                 raise _refuse("invalid character class range")
             name, self._at = self._text[self._at : end], end + 1
-        found = classes.unicode_class(name.removeprefix("^"))
-        if found is None:
+        test = classes.unicode_class(name.removeprefix("^"))
+        if test is None:
             raise _refuse("invalid character class range")
         ignores_case = self._ignores_case and not name.endswith("Ll")  # RE2/J does not case-fold this class
-        return classes.changed(found, ignores_case, (kind == "P") != name.startswith("^"))
+        return classes.changed(test, ignores_case, (kind == "P") != name.startswith("^"))
 
     def _escaped_char(self) -> str:
         self._at += 1
@@ -310,11 +310,11 @@ class _Parser:
         """Parse a range, a single character or a named class inside brackets."""
         if self._text.startswith("[:", self._at) and (end := self._text.find(":]", self._at + 2)) >= 0:
             name = self._text[self._at + 2 : end]
-            found = classes.POSIX.get(name.removeprefix("^"))
-            if found is None:
+            chars = classes.POSIX.get(name.removeprefix("^"))
+            if chars is None:
                 raise _refuse("invalid character class range")
             self._at = end + 2
-            return classes.changed(found.__contains__, self._ignores_case, name.startswith("^"))
+            return classes.changed(chars.__contains__, self._ignores_case, name.startswith("^"))
         if self._text.startswith("\\", self._at):
             escaped = self._escaped_class()
             if escaped is not None:

@@ -25,22 +25,22 @@ def is_klamms(text: str, host: str) -> bool:
 
     A file without TLS and SASL is only recognized by its address, which must have klamm's default host or `host`.
     """
-    given = {name: value for name, _, value in (line.partition("=") for line in text.splitlines())}
-    bootstrap, protocol = given.get("bootstrap.servers", ""), given.get("security.protocol", "")
-    mechanism = given.get("sasl.mechanism", "") if "SASL" in protocol else ""
+    settings = {name: value for name, _, value in (line.partition("=") for line in text.splitlines())}
+    bootstrap, protocol = settings.get("bootstrap.servers", ""), settings.get("security.protocol", "")
+    mechanism = settings.get("sasl.mechanism", "") if "SASL" in protocol else ""
     if (
         not mechanism
         and protocol != "SSL"
         and (protocol != "PLAINTEXT" or not bootstrap.startswith((DEFAULT_HOST, host)))
     ):
         return False
-    token_url = given.get("sasl.oauthbearer.token.endpoint.url", "")
+    token_url = settings.get("sasl.oauthbearer.token.endpoint.url", "")
     if (mechanism or token_url) and mechanism not in MECHANISMS.values():
         return False
     files = Files.of(Path()) if "SSL" in protocol else None
-    preset = Preset(protocol, mechanism, {}, files, "ssl.keystore.type" in given, token_url)
+    preset = Preset(protocol, mechanism, {}, files, "ssl.keystore.type" in settings, token_url)
     expected = java_settings(preset, bootstrap)
-    return list(given) == list(expected) and all(given[name].endswith(value) for name, value in expected.items())
+    return list(settings) == list(expected) and all(settings[name].endswith(value) for name, value in expected.items())
 
 
 def java_settings(preset: Preset, bootstrap: str) -> dict[str, str]:

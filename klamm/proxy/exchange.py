@@ -163,10 +163,10 @@ def _token(size: int) -> Exchange:
 def _acks(frame: memoryview, body: int, version: int) -> int:
     """Read `acks` from a Produce request. It follows the nullable transactional id, a compact string since v9."""
     if version >= 9:
-        size, at = read_uvarint(frame, body)
-        at += max(size - 1, 0)
+        size, position = read_uvarint(frame, body)
+        position += max(size - 1, 0)
     else:
         (size,) = _INT16.unpack_from(frame, body)
-        at = body + 2 + max(size, 0)
-    (acks,) = _INT16.unpack_from(frame, at)
+        position = body + 2 + max(size, 0)
+    (acks,) = _INT16.unpack_from(frame, position)
     return int(acks)

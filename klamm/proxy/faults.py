@@ -41,8 +41,8 @@ class Next(Enum):
 class Faults:
     """Applies one proxy's fault rules, and tracks the frames that they hold or delay."""
 
-    def __init__(self, given: Sequence[Rule], entropy: Entropy, names: TopicNames) -> None:
-        self.rules = RuleSet(given, entropy, names)
+    def __init__(self, initial_rules: Sequence[Rule], entropy: Entropy, names: TopicNames) -> None:
+        self.rules = RuleSet(initial_rules, entropy, names)
         self._entropy = entropy
         self._held: list[tuple[Rule, Lane, Held]] = []
         self._delayed: dict[Held, tuple[Rule, Lane]] = {}
@@ -66,13 +66,13 @@ class Faults:
         if self._is_paused(api_key):
             self._paused.append((api_key, lane, lane.hold()))
 
-    def replace(self, given: Sequence[Rule]) -> None:
+    def replace(self, new_rules: Sequence[Rule]) -> None:
         """Replace the rules, and release whatever the removed rules hold or delay."""
-        self.rules.replace(given)
+        self.rules.replace(new_rules)
         waiting = [*self._held, *((rule, lane, held) for held, (rule, lane) in self._delayed.items())]
-        self._held = [entry for entry in self._held if entry[0] in given]
+        self._held = [entry for entry in self._held if entry[0] in new_rules]
         for rule, lane, held in waiting:
-            if rule not in given:
+            if rule not in new_rules:
                 held.bytes_per_s = 0
                 lane.ready(held)
 

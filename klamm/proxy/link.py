@@ -346,9 +346,9 @@ class Link:
 
     def _with_local_addresses(self, data: bytes | memoryview, response: DecodedResponse) -> bytes:
         def local(address: Address) -> Address:
-            found = self._host.local_address(self, address)
-            assert found is not None
-            return found
+            replacement = self._host.local_address(self, address)
+            assert replacement is not None
+            return replacement
 
         return replace_addresses(data, response, local)
 

@@ -208,18 +208,18 @@ class Names:
     def in_text(self, words: str) -> str:
         """Replace this broker's ids, ports, directories and times in a message with variables."""
 
-        def number(found: re.Match[str]) -> str:
-            value = int(found[2][:20])
-            if found[1]:
-                return found[1] + self._named.get(("producer", value), found[2])
+        def number(match: re.Match[str]) -> str:
+            value = int(match[2][:20])
+            if match[1]:
+                return match[1] + self._named.get(("producer", value), match[2])
             variable = self.time(value) if value not in (self.port, self.controller_port) else _port(value, self)
-            return variable if isinstance(variable, str) else found[2]
+            return variable if isinstance(variable, str) else match[2]
 
         for (_, value), variable in self._named.items():
             if isinstance(value, str) and value != ZERO_ID:
                 words = words.replace(value, variable)
         words = _ID_IN_TEXT.sub(r"\1<id>", words)
-        words = _TIMES_IN_TEXT.sub(lambda found: f"within <{(int(found[2]) - int(found[1])) % (1 << 64)} ms>", words)
+        words = _TIMES_IN_TEXT.sub(lambda match: f"within <{(int(match[2]) - int(match[1])) % (1 << 64)} ms>", words)
         return _NUMBER_IN_TEXT.sub(number, words.replace(self.data_dir, "<data dir>") if self.data_dir else words)
 
 
@@ -248,7 +248,7 @@ def _value(api: str, field: str, value: Json, names: Names) -> Json:
     if isinstance(value, list):
         items = [_value(api, field, item, names) for item in value if not names.is_foreign(field, item)]
         if field in _OF_BROKERS and len(names.brokers) > 1:
-            items = [item for at, item in enumerate(items) if item not in items[:at]]
+            items = [item for index, item in enumerate(items) if item not in items[:index]]
         return sorted(items, key=_sort_key) if field in UNORDERED.get(api, ()) else items
     if field in _PRESENT_IF_POSITIVE.get(api, ()):
         return "<positive>" if value > 0 else value
@@ -290,8 +290,8 @@ def _topic_id(value: str, names: Names) -> str:
 
 
 def _member(value: str | None, names: Names) -> str | None:
-    found = _MEMBER.fullmatch(value) if value else None
-    return names.name(f"member of {found[1]}", value) if found else value
+    match = _MEMBER.fullmatch(value) if value else None
+    return names.name(f"member of {match[1]}", value) if match else value
 
 
 def _node(value: Json, names: Names) -> Json:

@@ -142,11 +142,11 @@ class Printer:
         return words
 
     def _errors(self, message: Message, fields: dict[str, Any]) -> list[str]:
-        found = errors_in(message, self._names)
-        fields["errors"] = [{"error": error.name, "where": error.where, "message": error.message} for error in found]
-        words = [f"{error.name}{f' ({error.where})' if error.where else ''}" for error in found[:_ERRORS_SHOWN_MAX]]
-        if len(found) > _ERRORS_SHOWN_MAX:
-            words.append(f"and {len(found) - _ERRORS_SHOWN_MAX} more errors")
+        failures = errors_in(message, self._names)
+        fields["errors"] = [{"error": error.name, "where": error.where, "message": error.message} for error in failures]
+        words = [f"{error.name}{f' ({error.where})' if error.where else ''}" for error in failures[:_ERRORS_SHOWN_MAX]]
+        if len(failures) > _ERRORS_SHOWN_MAX:
+            words.append(f"and {len(failures) - _ERRORS_SHOWN_MAX} more errors")
         return words
 
 

@@ -328,8 +328,8 @@ class Replay:
         return form
 
     def _add(self, key: tuple[int, int], exchange: Exchange, was: Json, now: Json) -> None:
-        found = list(walk("", was, now)) if type(was) is type(now) else [("", was, now)]
-        row = Comparison(key[0], exchange.name, exchange.version, key[1], was, now, found)
+        differences = list(walk("", was, now)) if type(was) is type(now) else [("", was, now)]
+        row = Comparison(key[0], exchange.name, exchange.version, key[1], was, now, differences)
         self._comparisons.append(row)
         if self._on_comparison is not None:
             self._on_comparison(row)

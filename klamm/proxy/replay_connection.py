@@ -66,9 +66,9 @@ class ReplayConnection(asyncio.BufferedProtocol):
         try:
             while True:
                 self._arrived.clear()
-                for at, frame in enumerate(self._responses):
+                for index, frame in enumerate(self._responses):
                     if len(frame) >= 4 and _SIZE.unpack_from(frame)[0] == correlation_id:
-                        return self._responses.pop(at)
+                        return self._responses.pop(index)
                 if self.is_closed or is_late:
                     return None
                 await self._arrived.wait()

@@ -36,17 +36,17 @@ def hide_secrets(message: Message) -> bool:
 
 
 def _hide(struct: Struct) -> bool:
-    found = False
+    has_secret = False
     for field in struct.__schema__.fields:
         value = getattr(struct, field.name)
         if field.struct is not None and value is not None:
             for item in value if field.array else [value]:
-                found |= _hide(item)
+                has_secret |= _hide(item)
         elif field.name in _BYTES and field.type == "bytes" and value:
             setattr(struct, field.name, b"")
-            found = True
+            has_secret = True
     name, value = getattr(struct, "name", None), getattr(struct, "value", None)
     if isinstance(name, str) and isinstance(value, str) and value and _SETTING.search(name):
         struct.value = _HIDDEN  # type: ignore[attr-defined]
-        found = True
-    return found
+        has_secret = True
+    return has_secret

@@ -229,14 +229,16 @@ def _with_producers(data: Any, producers: dict[int, int], shift: int) -> Any:
     """Return the batches with mapped producer ids and with offsets moved by `shift`. Corrupt data is unchanged."""
     if not data or (not shift and all(old == new for old, new in producers.items())):
         return data
-    out, at = bytearray(data), 0
+    out, position = bytearray(data), 0
     try:
         for batch in records.batches(data):
             if batch.magic == records.MAGIC and batch.producer_id in producers:
-                records.set_producer_id(memoryview(out)[at : at + batch.size_bytes], producers[batch.producer_id])
+                records.set_producer_id(
+                    memoryview(out)[position : position + batch.size_bytes], producers[batch.producer_id]
+                )
             if shift:
-                records.place(out, batch.base_offset + shift, batch.partition_leader_epoch, at)
-            at += batch.size_bytes
+                records.place(out, batch.base_offset + shift, batch.partition_leader_epoch, position)
+            position += batch.size_bytes
     except ProtocolError:
         return data
     return bytes(out)

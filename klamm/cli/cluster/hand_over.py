@@ -102,12 +102,12 @@ def run(args: argparse.Namespace) -> int:
     def connect(addresses: Sequence[str]) -> Client:
         return open_client(parse_bootstrap(",".join(addresses)), access, _REQUEST_TIMEOUT_S, "klamm-cluster")
 
-    output, work = _Output(is_json=args.json), None
+    output, hand_over = _Output(is_json=args.json), None
     try:
         access, wishes = access_of(args), new_node_options.wishes_of(args)
         servers = [address_text(*server) for server in parse_bootstrap(args.bootstrap_server)]
-        work = HandOver(connect, servers, wishes, time, output.waiting, rate=args.throttle, timeout_s=args.timeout)
-        return _hand_over(work, wishes, args, output)
+        hand_over = HandOver(connect, servers, wishes, time, output.waiting, rate=args.throttle, timeout_s=args.timeout)
+        return _hand_over(hand_over, wishes, args, output)
     except Stopped as stopped:
         output.tell("stopped", [], reasons=stopped.reasons)
         for reason in stopped.reasons:
@@ -126,17 +126,17 @@ def run(args: argparse.Namespace) -> int:
     except ValueError as error:
         return report(error, 2)
     finally:
-        if work is not None:
-            work.close()
+        if hand_over is not None:
+            hand_over.close()
 
 
-def _hand_over(work: HandOver, wishes: HandOverOptions, args: argparse.Namespace, output: _Output) -> int:
+def _hand_over(hand_over: HandOver, wishes: HandOverOptions, args: argparse.Namespace, output: _Output) -> int:
     from klamm.handover import messages, new_nodes
     from klamm.handover.steps import JOIN, LEAVE, STEPS
 
     output.tell("begin", [])
-    obstacles = work.check(is_dry=args.dry_run)
-    plan = work.plan
+    obstacles = hand_over.check(is_dry=args.dry_run)
+    plan = hand_over.plan
     if not plan.old and not obstacles:
         servers = messages.addresses(plan)
         output.tell("done", messages.ending(plan, wishes, servers), bootstrap_servers=servers)
@@ -157,8 +157,8 @@ def _hand_over(work: HandOver, wishes: HandOverOptions, args: argparse.Namespace
             if plan.design.nodes:
                 new_nodes.write(plan.design, wishes)
             output.tell("files", messages.starting(plan, wishes), files=[str(node.config) for node in plan.nodes])
-        work.run(step)
-        took_s, servers = round(time.monotonic() - began_s, 1), ",".join(work.addresses)
+        hand_over.run(step)
+        took_s, servers = round(time.monotonic() - began_s, 1), ",".join(hand_over.addresses)
         lines = messages.after_joining(plan, wishes, servers) if step == JOIN else []
         output.tell("end", [*lines, f"  done in {took_s} s"], seconds=took_s, bootstrap_servers=servers)
         if step == args.until:

@@ -126,7 +126,7 @@ def _overrides(arguments: list[str]) -> dict[str, str]:
 
     overrides = {}
     for argument in arguments:
-        node = found[0] if (found := re.match(r"[0-9]+:", argument)) else ""
+        node = match[0] if (match := re.match(r"[0-9]+:", argument)) else ""
         ((name, text),) = parse_overrides([argument.removeprefix(node)]).items()
         overrides[f"{int(node[:-1])}:{name}" if node else name] = text
     return overrides

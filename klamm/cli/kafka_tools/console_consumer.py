@@ -82,12 +82,12 @@ def _check(parser: ToolParser, args: argparse.Namespace) -> None:
 
 
 def _printer(args: argparse.Namespace) -> RecordPrinter:
-    given = properties(args.formatter_property + args.property, args.formatter_config)
+    settings = properties(args.formatter_property + args.property, args.formatter_config)
     for part in ("key", "value"):
         if (chosen := getattr(args, f"{part}_deserializer")) is not None:
-            given[f"{part}.deserializer"] = chosen
+            settings[f"{part}.deserializer"] = chosen
     limit = int(args.max_messages) if args.max_messages else None
-    return RecordPrinter(RecordText(given).of, limit, int(args.timeout_ms) / 1000 if args.timeout_ms else None)
+    return RecordPrinter(RecordText(settings).of, limit, int(args.timeout_ms) / 1000 if args.timeout_ms else None)
 
 
 def _consumer(client: Client, args: argparse.Namespace) -> Consumer:

@@ -60,19 +60,19 @@ class LineFormat:
     is_lenient: bool
 
     @classmethod
-    def of(cls, given: Mapping[str, str]) -> LineFormat:
+    def of(cls, settings: Mapping[str, str]) -> LineFormat:
         def text(name: str, default: str) -> bytes:
-            return given.get(name, default).encode()
+            return settings.get(name, default).encode()
 
         return cls(
-            given.get("parse.key", "").lower() == "true",
+            settings.get("parse.key", "").lower() == "true",
             text("key.separator", "\t"),
-            given.get("parse.headers", "").lower() == "true",
+            settings.get("parse.headers", "").lower() == "true",
             text("headers.delimiter", "\t"),
             text("headers.separator", ","),
             text("headers.key.separator", ":"),
-            text("null.marker", "") if "null.marker" in given else None,
-            given.get("ignore.error", "").lower() == "true",
+            text("null.marker", "") if "null.marker" in settings else None,
+            settings.get("ignore.error", "").lower() == "true",
         )
 
     def record(self, line: bytes, number: int) -> NewRecord:
@@ -129,12 +129,12 @@ def run(name: str, arguments: Sequence[str]) -> int:
 
 def _settings(args: argparse.Namespace) -> tuple[int, int]:
     """Return the `acks` value and the compression codec id."""
-    given = properties(args.command_property + args.producer_property, args.command_config)
-    acks = args.request_required_acks or given.get("acks", "all")
+    settings = properties(args.command_property + args.producer_property, args.command_config)
+    acks = args.request_required_acks or settings.get("acks", "all")
     if acks not in ("all", "-1", "0", "1"):
         raise ToolError(f"Invalid value {acks} for configuration acks: String must be one of: all, -1, 0, 1")
     codec = (
-        given.get("compression.type", "none") if args.compression_codec is None else args.compression_codec or "gzip"
+        settings.get("compression.type", "none") if args.compression_codec is None else args.compression_codec or "gzip"
     )
     try:
         # Treat acks=0 as acks=1, because without a response the tool would not notice errors.

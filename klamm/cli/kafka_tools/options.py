@@ -39,10 +39,10 @@ class _Once(argparse.Action):
     def __call__(
         self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: Any, option: str | None = None
     ) -> None:
-        given = namespace.__dict__.setdefault("given_once", set())
-        if self.dest in given:
+        seen = namespace.__dict__.setdefault("given_once", set())
+        if self.dest in seen:
             parser.error(f"Found multiple arguments for option {self.dest}, but you asked for only one")
-        given.add(self.dest)
+        seen.add(self.dest)
         setattr(namespace, self.dest, values)
 
 

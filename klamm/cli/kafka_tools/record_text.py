@@ -34,22 +34,22 @@ def deserializer(class_name: str) -> Callable[[bytes], bytes]:
 class RecordText:
     """Formats records according to the formatter properties. The constructor raises ToolError for unsupported ones."""
 
-    def __init__(self, given: Mapping[str, str]) -> None:
+    def __init__(self, properties: Mapping[str, str]) -> None:
         def is_set(name: str, default: str = "false") -> bool:
-            return given.get(name, default).lower() == "true"
+            return properties.get(name, default).lower() == "true"
 
-        for name in given:
+        for name in properties:
             if name in _NOT_SUPPORTED:
                 raise ToolError(f"the property {name} is not supported")
-        self._key_text = deserializer(given.get("key.deserializer", _AS_THEY_ARE[0]))
-        self._value_text = deserializer(given.get("value.deserializer", _AS_THEY_ARE[0]))
+        self._key_text = deserializer(properties.get("key.deserializer", _AS_THEY_ARE[0]))
+        self._value_text = deserializer(properties.get("value.deserializer", _AS_THEY_ARE[0]))
         self._has_timestamp, self._has_partition = is_set("print.timestamp"), is_set("print.partition")
         self._has_offset, self._has_headers = is_set("print.offset"), is_set("print.headers")
         self._has_key, self._has_value = is_set("print.key"), is_set("print.value", "true")
-        self._separator = given.get("key.separator", "\t").encode()
-        self._line_end = given.get("line.separator", "\n").encode()
-        self._headers_separator = given.get("headers.separator", ",").encode()
-        self._null = given.get("null.literal", "null").encode()
+        self._separator = properties.get("key.separator", "\t").encode()
+        self._line_end = properties.get("line.separator", "\n").encode()
+        self._headers_separator = properties.get("headers.separator", ",").encode()
+        self._null = properties.get("null.literal", "null").encode()
 
     def of(self, consumed: Consumed) -> bytes:
         """Format a record, including the line separator."""

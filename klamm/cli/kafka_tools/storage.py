@@ -87,8 +87,8 @@ def _format(args: argparse.Namespace) -> int:
     for credential in args.add_scram:
         # Reject an invalid credential even if nothing needs formatting.
         parse_credential(credential, SystemEntropy().uuid)
-    found = _formatted(config)
-    for path, properties in found.items():
+    by_directory = _formatted(config)
+    for path, properties in by_directory.items():
         if properties is None:
             continue
         if not args.ignore_formatted:
@@ -100,7 +100,7 @@ def _format(args: argparse.Namespace) -> int:
             raise ValueError(
                 f"Invalid cluster.id in: {path}/{FILE}. Expected {args.cluster_id}, but read {properties.cluster_id}"
             )
-    if None not in found.values():
+    if None not in by_directory.values():
         print("All of the log directories are already formatted.")
         return 0
     _, (_, failures) = format_node(args)
@@ -111,7 +111,7 @@ def _format(args: argparse.Namespace) -> int:
     if args.release_version is not None:
         level = metadata_version_of(args.release_version)
     metadata_dir = config.metadata_log_dir or config.log_dirs[0]
-    for path, properties in found.items():
+    for path, properties in by_directory.items():
         if properties is None:
             kind = "metadata" if path == metadata_dir else "data"
             print(f"Formatting {kind} directory {path} with metadata.version {level_name(level)}.")
@@ -122,11 +122,11 @@ def _info(args: argparse.Namespace) -> int:
     from klamm.cli.format import load_config
     from klamm.kproto.uuids import uuid_text
 
-    found = _formatted(load_config(args))
-    print(f"Found log director{'y' if len(found) == 1 else 'ies'}:", *found, sep="\n  ", end="\n\n")
-    properties = next((one for one in found.values() if one is not None), None)
+    by_directory = _formatted(load_config(args))
+    print(f"Found log director{'y' if len(by_directory) == 1 else 'ies'}:", *by_directory, sep="\n  ", end="\n\n")
+    properties = next((one for one in by_directory.values() if one is not None), None)
     if properties is None:
-        print("Found problem:", *(f"{path} is not formatted." for path in found), sep="\n  ", end="\n\n")
+        print("Found problem:", *(f"{path} is not formatted." for path in by_directory), sep="\n  ", end="\n\n")
         return 1
     fields = [f"cluster.id={properties.cluster_id}"]
     if properties.directory_id is not None:

@@ -82,11 +82,11 @@ def run(args: argparse.Namespace) -> int:
             if side.rpartition(".")[2] != "StringDecoder":
                 return _error(f"{side} is not supported: use StringDecoder")
             args.decoder = args.decoder or "string"
-    found, status = _files(disk, paths)
-    total = sum(_size(disk, file) for file in found)
+    files, status = _files(disk, paths)
+    total = sum(_size(disk, file) for file in files)
     with progress_bar("reading", total, not sys.stdout.isatty()) as progress:
         options = _options(args, progress)
-        for file in found:
+        for file in files:
             try:
                 for fact in dump(disk, file, options):
                     if is_damage(fact):
@@ -125,24 +125,24 @@ def _files(disk: Disk, paths: Iterable[str]) -> tuple[list[DataFile], int]:
     """Return the data files under `paths`, and an exit status that is 2 if a path was invalid."""
     from klamm.log.tools.dump.data_files import data_file, find_files
 
-    found: list[DataFile] = []
+    files: list[DataFile] = []
     status = 0
     for argument in paths:
         path = absolute(argument)
         try:
             if disk.is_directory(path):
-                found += (contained := find_files(disk, path))
+                files += (contained := find_files(disk, path))
                 if not contained:
                     status = _error(f"{argument}: no Kafka files in this directory")
             elif not disk.exists(path):
                 status = _error(f"{argument}: no such file or directory")
             elif (file := data_file(path)) is not None:
-                found.append(file)
+                files.append(file)
             else:
                 status = _error(f"{argument}: not the name of a Kafka file, such as 00000000000000000000.log")
         except OSError as error:
             status = _error(f"{argument}: {error.strerror or error}")
-    return found, status
+    return files, status
 
 
 def _size(disk: Disk, file: DataFile) -> int:

@@ -90,10 +90,10 @@ def _repair(args: argparse.Namespace, disk: RealDisk, paths: Sequence[str]) -> i
     from klamm.runtime.entropy import SystemEntropy
 
     reading = ReadOnlyDisk()
-    found: list[Finding] = []
+    findings: list[Finding] = []
     with progress_bar("checking", sum(size_of(reading, path) for path in paths)) as progress:
-        directories, storage = check(reading, paths, found.append, args.deep, progress, has_lock=True)
-    bad = [finding for finding in found if finding.severity != "info"]
+        directories, storage = check(reading, paths, findings.append, args.deep, progress, has_lock=True)
+    bad = [finding for finding in findings if finding.severity != "info"]
     if not args.json:
         for finding in bad:
             print("\n".join(finding_lines(finding)))
