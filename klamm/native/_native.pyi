@@ -6,7 +6,7 @@ HAS_FAST_CRC32C: int
 
 def crc32c(data: RecordBytes, value: int = 0, /) -> int: ...
 def append_own(partition: object, batch: bytearray, real_file: type, /) -> tuple[int, int] | None:
-    """Append a coordinator's batch to a `Partition`. Returns its first and last offset; None if it declines."""
+    """Append a coordinator's batch to a `Partition`. Returns its first and last offset, or None to decline."""
 
 def fetch_small(
     fetch: object,
@@ -18,12 +18,12 @@ def fetch_small(
     real_file: type,
     /,
 ) -> bytes | None:
-    """Read for a `Fetch`. Returns the encoded response; no bytes if it `may_wait` and has to; None if it declines."""
+    """Serve a `Fetch`. Returns the encoded response, b"" if it `may_wait` and has no records, or None to decline."""
 
 def serve_produce(shortcut: object, data: memoryview, size: int, out: list[RecordBytes], /) -> int:
     """Serve the first frames of `data[:size]`, and send their responses or add them to `out`, which is empty.
 
-    Returns where the other frames begin; -1 if nothing is left to serve, send or wake.
+    Returns the position of the first unserved frame, or -1 if nothing is left to serve, send or wake.
     """
 
 def walk(

@@ -1,7 +1,7 @@
-/* Appends a batch to a partition, on klamm's own objects. `Partition.append` is its reference.
+/* The fast path of `Partition.append`, which is the reference implementation. It updates the Python objects directly.
  *
- * Only a batch that needs nothing special is appended. That leaves to Python: errors, duplicates, transactions, rolls,
- * followers, required syncs, and the first batch of a producer, a segment or a leader epoch.
+ * Only ordinary batches are appended here. The rest is declined and left to Python: errors, duplicates, transactions,
+ * segment rolls, followers, required syncs, and the first batch of a producer, a segment or a leader epoch.
  */
 #include "native.h"
 
@@ -16,7 +16,7 @@ static int64_t number_at(PyObject *tuple, Py_ssize_t index) {
     return item ? as_number(item) : -1;
 }
 
-/* The batch follows the last one of a known producer, outside of a transaction. */
+/* Checks that an idempotent batch has a known producer's next sequence number, with no transaction open. */
 static int check_producer(Append *append, PyObject *log) {
     int64_t id = read_fixed(append->batch + PRODUCER_ID, 8);
     if (id < 0)
@@ -31,7 +31,7 @@ static int check_producer(Append *append, PyObject *log) {
            ((number_at(PyTuple_GetItem(rows, count - 1), 0) + 1) & SEQUENCE_MASK) == read_fixed(append->batch + BASE_SEQUENCE, 4);
 }
 
-/* The active segment is open, has all that an append needs in memory, and need not be rolled. */
+/* Checks that the active segment is open, has its indexes and timestamps loaded, and need not be rolled. */
 static int check_segment(Append *append, PyObject *segment, PyObject *config) {
     append->position = NUMBER(segment, size);
     if (append->position <= 0 || GET(segment, _file) == Py_None || GET(segment, _max_timestamp) == Py_None ||
@@ -52,7 +52,7 @@ int is_online(PyObject *log) {
     return failure == Py_None;
 }
 
-/* Nothing is under way in the log, and it requires no sync. */
+/* Checks that the log has no pending write or truncation, and that this append requires no sync. */
 static int check_log(Append *append, PyObject *log, PyObject *config) {
     PyObject *flushing = GET(log, flushing), *epochs = GET(GET(log, epochs), _epochs);
     Py_ssize_t count = PyList_Size(epochs);
@@ -90,7 +90,7 @@ void report_failure(PyObject *log) {
     Py_XDECREF(traceback);
 }
 
-/* As `RealFile.pwrite`, without Python. 0 for another kind of file, and after a failure: its own method tries again. */
+/* Writes like `RealFile.pwrite`. Returns 0 on failure or for another file class; the caller then calls its method. */
 static int write_directly(const Append *append, PyObject *file, PyObject *real_file) {
     int is_written = 0;
     if (HAS_DESCRIPTORS && (PyObject *)Py_TYPE(file) == real_file) {
@@ -102,8 +102,8 @@ static int write_directly(const Append *append, PyObject *file, PyObject *real_f
     return is_written;
 }
 
-/* Writes a batch beyond the end of its log. If the first batch of a request fails, the log directory goes offline, which
- * Python then reports. A later one leaves that to Python, which acknowledges the earlier batches before it tries again. */
+/* Writes a batch after the end of its log. If a request's first batch fails, this takes the log directory offline, and
+ * Python reports that. If a later batch fails, Python acknowledges the earlier batches and then retries it. */
 int write_batch(const Append *append, PyObject *real_file, int is_first) {
     PyObject *log = GET(append->partition, log), *segment = GET(log, active_segment), *file = GET(segment, _file);
     write_fixed(append->batch + BASE_OFFSET, 8, append->first_offset);
@@ -114,7 +114,7 @@ int write_batch(const Append *append, PyObject *real_file, int is_first) {
         is_written = bytes && has_returned(PyObject_CallMethodObjArgs(file, NAME(pwrite), bytes, GET(segment, size), NULL));
         Py_XDECREF(bytes);
     }
-    write_fixed(append->batch + BASE_OFFSET, 8, 0); /* as it was, for Python */
+    write_fixed(append->batch + BASE_OFFSET, 8, 0); /* restore it in case Python takes over */
     if (!is_written && PyErr_ExceptionMatches(PyExc_OSError)) {
         if (is_first)
             report_failure(log);
@@ -124,7 +124,7 @@ int write_batch(const Append *append, PyObject *real_file, int is_first) {
     return is_written;
 }
 
-/* As `ProducerState.append`. The batch is committed at once, so no step is kept to undo it or an earlier one. */
+/* Mirrors `ProducerState.append`. The batch is committed immediately, so no undo steps are kept. */
 static void count_in_producer(const Append *append, PyObject *producers, PyObject *end_offset) {
     PyObject *entry = append->entry, *former = PyTuple_GetItem(entry, ENTRY_ROWS), *id = PyTuple_GetItem(entry, ENTRY_ID);
     Py_ssize_t count = PyTuple_Size(former), kept = count < BATCHES_KEPT ? count : BATCHES_KEPT - 1;
@@ -153,7 +153,7 @@ static void count_in_producer(const Append *append, PyObject *producers, PyObjec
     Py_XDECREF(next);
 }
 
-/* As `IndexEntries._append`. Returns the number of entries. */
+/* Mirrors `IndexEntries._append`. Returns the number of entries. */
 static Py_ssize_t add_entry(PyObject *index, int64_t key, int64_t value) {
     PyObject *arrays[] = {GET(index, _keys), GET(index, _values)};
     Py_ssize_t count = PyObject_Size(arrays[0]);
@@ -167,7 +167,7 @@ static Py_ssize_t add_entry(PyObject *index, int64_t key, int64_t value) {
     return count + 1;
 }
 
-/* As `LogSegment._index`. */
+/* Mirrors `LogSegment._index`. */
 static void count_in_indexes(const Append *append, PyObject *segment) {
     PyObject *times = GET(segment, _time_index);
     int64_t base_offset = NUMBER(segment, base_offset), bytes_max = NUMBER(segment, index_bytes_max);
@@ -179,7 +179,7 @@ static void count_in_indexes(const Append *append, PyObject *segment) {
     SET(segment, is_index_full, offsets >= bytes_max / 8 || count >= bytes_max / 12 - 1 ? Py_True : Py_False);
 }
 
-/* As `LogSegment.append`. */
+/* Mirrors `LogSegment.append`. */
 static void count_in_segment(const Append *append, PyObject *segment) {
     int64_t unindexed = NUMBER(segment, bytes_since_index_entry);
     if (append->max_timestamp > NUMBER(segment, _max_timestamp)) {
@@ -208,7 +208,7 @@ void count_batch(const Append *append) {
         count_in_producer(append, GET(log, producers), GET(log, next_offset));
 }
 
-/* As `Partition._advance`, which is called if there are transactions. */
+/* Mirrors `Partition._advance`, and calls that method if there are transactions. */
 int advance(PyObject *partition) {
     PyObject *log = GET(partition, log), *producers = GET(log, producers), *end_offset = GET(log, log_end_offset);
     if (PyDict_Size(GET(producers, _ongoing)) || PyDict_Size(GET(producers, _unreplicated)))

@@ -1,4 +1,4 @@
-/* CRC-32C, the checksum of record batches. Its twin is the library `crc32c`, which is slow to import. */
+/* CRC-32C, the checksum of record batches. The fallback is the `crc32c` package, which is slow to import. */
 #include "native.h"
 
 #if defined(__x86_64__)
@@ -76,7 +76,7 @@ uint32_t crc32c(uint32_t value, const uint8_t *at, Py_ssize_t size) {
     const uint8_t *end = at + size;
     uint64_t crc = ~value;
     if (uses_instruction) {
-        /* The processor works on three independent checksums in the time of one. They are joined afterwards. */
+        /* The CPU pipelines three independent checksums in the time of one. They are combined afterwards. */
         for (; end - at >= 3 * LANE_BYTES; at += 3 * LANE_BYTES) {
             uint64_t second = 0, third = 0;
             for (int i = 0; i < LANE_BYTES; i += 8) {

@@ -1,15 +1,15 @@
-/* Reads and encodes the response to a small Fetch. `_Reading` in server/handlers/fetch.py is its reference.
+/* Reads and encodes the response to a small Fetch. `_Reading` in server/handlers/fetch.py is the reference.
  *
- * It serves a consumer that has caught up: each partition is read from where an earlier read has ended, to the end of its
- * log. Anything else is declined before any effect: errors, followers, aborted transactions, and more than a few records.
+ * This is the fast path for a caught-up consumer: each partition is read from where an earlier read ended to the log end.
+ * Anything else is declined without side effects: errors, followers, aborted transactions, and more than a few records.
  */
 #include "native.h"
 
 enum { FLEXIBLE_SINCE = 12, TOPIC_IDS_SINCE = 13, POSITIONS_KEPT = 64 };
-#define RECORDS_BYTES_MAX 60000 /* more are sent from a mapped file */
-#define ROW_BYTES_MAX 320       /* a partition without its records, and the longest name of a topic */
+#define RECORDS_BYTES_MAX 60000 /* larger reads are sent from a mapped file */
+#define ROW_BYTES_MAX 320       /* a partition entry without records, plus the longest topic name */
 
-/* One partition of the fetch. It owns `key`; the others belong to the fetch and the broker. */
+/* One partition of the fetch. It owns a reference to `key`; the other objects are borrowed. */
 typedef struct {
     PyObject *key, *want, *partition;
     int64_t position, size;
@@ -57,7 +57,7 @@ static int check_row(Reading *reading, Row *row) {
 
 /* -- the response -- */
 
-/* The length of a string, an array or bytes, which has `size` bytes in older versions. -1 means null. */
+/* Writes a length prefix: a varint, or `size` bytes in non-flexible versions. -1 means null. */
 static uint8_t *write_length(const Reading *reading, uint8_t *at, int size, int64_t length) {
     if (reading->version < FLEXIBLE_SINCE)
         return write_fixed(at, size, length);
@@ -77,7 +77,7 @@ static uint8_t *write_bytes(uint8_t *at, const char *bytes, Py_ssize_t size) {
     return at;
 }
 
-/* As `SegmentFile.peek`. After a failure Python reads again, and reports it. */
+/* Mirrors `SegmentFile.peek`. After a failure, Python retries the read and reports the error. */
 static int read_records(const Row *row, uint8_t *at, PyObject *real_file) {
     PyObject *file = GET(GET(GET(row->partition, log), active_segment), _file);
     int is_read = 0;
@@ -97,7 +97,7 @@ static int read_records(const Row *row, uint8_t *at, PyObject *real_file) {
     return is_read;
 }
 
-/* NULL if the records cannot be read. */
+/* Writes one partition's entry. Returns NULL if its records cannot be read. */
 static uint8_t *write_row(const Reading *reading, uint8_t *at, const Row *row, PyObject *real_file) {
     PyObject *log = GET(row->partition, log);
     at = write_fixed(write_fixed(at, 4, NUMBER(row->want, index)), 2, 0);
@@ -111,14 +111,14 @@ static uint8_t *write_row(const Reading *reading, uint8_t *at, const Row *row, P
     return !row->size || read_records(row, at, real_file) ? write_no_tags(reading, at + row->size) : NULL;
 }
 
-/* The next row in the response from `index` on, or `count`. */
+/* Returns the first row at or after `index` that is listed in the response, or `count`. */
 static Py_ssize_t next_listed(const Reading *reading, Py_ssize_t index) {
     while (index < reading->count && !reading->rows[index].is_listed)
         index++;
     return index;
 }
 
-/* Neighbouring rows of a topic are listed together. Returns the first row of the next topic. */
+/* Counts the adjacent listed rows of one topic in `rows`, and returns the first row of the next topic. */
 static Py_ssize_t end_of_topic(const Reading *reading, Py_ssize_t index, Py_ssize_t *rows) {
     PyObject *topic = GET(reading->rows[index].want, topic);
     for (*rows = 0; index < reading->count; index = next_listed(reading, index + 1), ++*rows)
@@ -136,7 +136,7 @@ static uint8_t *write_topic(const Reading *reading, uint8_t *at, PyObject *topic
     return write_bytes(has_id ? at : write_length(reading, at, 2, size), bytes, size);
 }
 
-/* NULL to decline. */
+/* Writes the response body and returns its end, or returns NULL to decline. */
 static uint8_t *write_response(const Reading *reading, uint8_t *at, int64_t session_id, PyObject *real_file) {
     Py_ssize_t topics = 0, rows;
     for (Py_ssize_t index = next_listed(reading, 0); index < reading->count; topics++)
@@ -159,7 +159,7 @@ static uint8_t *write_response(const Reading *reading, uint8_t *at, int64_t sess
 
 /* -- effects -- */
 
-/* The records are sent: the next read continues after them, and in a session the others come first next time. */
+/* Remembers where the next read continues, and moves the partition to the end of its session's order. */
 static void note_records(const Row *row, PyObject *log, PyObject *wants_of_session) {
     PyObject *segment = GET(log, active_segment), *positions = GET(GET(log, reader), _positions);
     SET_NUMBER(row->partition, bytes_out, NUMBER(row->partition, bytes_out) + row->size);
@@ -188,7 +188,7 @@ static void note_rows(const Reading *reading, PyObject *fetch, int has_responded
     }
 }
 
-/* The result of `fetch_small`; NULL to decline, perhaps with an error. */
+/* Returns the result of `fetch_small`, or NULL to decline, perhaps with an error. */
 static PyObject *respond(Reading *reading, PyObject *fetch, PyObject *partitions, int may_wait, PyObject *real_file) {
     PyObject *key, *want;
     int64_t bytes_max = reading->bytes_left;

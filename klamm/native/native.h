@@ -1,5 +1,5 @@
-/* What the C files share. They use Python's stable ABI, and of the C library only a few system calls, so that one
- * wheel serves all versions of both. */
+/* Declarations shared by the C files. They use only Python's stable ABI and a few system calls of the C library, so
+ * that one wheel works with all versions of both. */
 #ifndef KLAMM_NATIVE_H
 #define KLAMM_NATIVE_H
 
@@ -7,9 +7,9 @@
 #include <Python.h>
 #include <stdint.h>
 
-#define GIL_BYTES 65536 /* from so many on other threads may run meanwhile */
+#define GIL_BYTES 65536 /* the GIL is released for buffers of at least this size */
 
-#ifdef _WIN32 /* files and sockets are used through Python there */
+#ifdef _WIN32 /* on Windows, file and socket I/O goes through Python */
 #define HAS_DESCRIPTORS 0
 #define pread(...) -1
 #define pwrite(...) -1
@@ -19,12 +19,12 @@
 #pragma GCC visibility push(hidden)
 #endif
 
-/* The bytes that are not read yet. */
+/* A cursor over the unread bytes of a buffer. */
 typedef struct {
     const uint8_t *at, *end;
 } Reader;
 
-/* record_walk.c; the names are those of kproto/record_walk.py. */
+/* record_walk.c. The verdicts have the same names as in kproto/record_walk.py. */
 enum { SOUND, OUT_OF_ORDER, WITHOUT_KEY, OUT_OF_TIME, BROKEN, OVERLONG, TOO_LONG };
 
 typedef struct {
@@ -40,12 +40,12 @@ typedef struct {
 Found walk_records(Reader *reader, const Asked *asked);
 PyObject *native_walk(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
 
-/* crc32c.c. `prepare_crc32c` returns whether the processor has an instruction for it. */
+/* crc32c.c. `prepare_crc32c` returns whether the CPU has a CRC-32C instruction. */
 int prepare_crc32c(void);
 uint32_t crc32c(uint32_t value, const uint8_t *at, Py_ssize_t size);
 PyObject *native_crc32c(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
 
-/* slots.c: direct access to the `__slots__` of klamm's classes. Each use in the source remembers where its slot is. */
+/* slots.c: direct access to the `__slots__` of klamm's classes. Each call site caches its slot's offset. */
 typedef struct {
     const char *name;
     PyTypeObject *type;
@@ -55,7 +55,7 @@ typedef struct {
 int find_slot(Slot *slot, PyTypeObject *type);
 PyObject *missing_slot(const Slot *slot);
 
-/* A borrowed reference. After an error it is None, so that a series of reads needs only one PyErr_Occurred. */
+/* Returns a borrowed reference. On error it returns None, so that a series of reads needs only one PyErr_Occurred. */
 static inline PyObject *read_slot(PyObject *object, Slot *slot) {
     if (Py_TYPE(object) != slot->type && !find_slot(slot, Py_TYPE(object)))
         return Py_None;
@@ -63,7 +63,7 @@ static inline PyObject *read_slot(PyObject *object, Slot *slot) {
     return value ? value : missing_slot(slot);
 }
 
-/* Does nothing for a `value` of NULL, which has set an error. */
+/* Sets a slot. Does nothing if `value` is NULL, which means that an error is already set. */
 static inline void write_slot(PyObject *object, Slot *slot, PyObject *value) {
     if (!value || (Py_TYPE(object) != slot->type && !find_slot(slot, Py_TYPE(object))))
         return;
@@ -88,10 +88,10 @@ static inline void write_number(PyObject *object, Slot *slot, int64_t number) {
 #define NUMBER(object, name) as_number(GET(object, name))
 #define SET(object, name, value) write_slot(object, SLOT(name), value)
 #define SET_NUMBER(object, name, number) write_number(object, SLOT(name), number)
-/* The name of a method or attribute as a string of Python. */
+/* A method or attribute name as an interned Python string. */
 #define NAME(name) __extension__({ static PyObject *text; text ? text : (text = PyUnicode_InternFromString(#name)); })
 
-/* These take the result of a call, which is NULL after an error. */
+/* These three helpers consume the result of a call, which is NULL after an error. */
 static inline int has_returned(PyObject *result) {
     Py_XDECREF(result);
     return result != NULL;
@@ -109,14 +109,14 @@ static inline int64_t number_of(PyObject *result) {
 }
 
 /* append.c */
-/* Positions in a record batch. */
+/* Field offsets in a record batch header. */
 enum {
     BASE_OFFSET = 0, LENGTH = 8, LEADER_EPOCH = 12, MAGIC = 16, CRC = 17, ATTRIBUTES = 21, LAST_OFFSET_DELTA = 23,
     BASE_TIMESTAMP = 27, MAX_TIMESTAMP = 35, PRODUCER_ID = 43, PRODUCER_EPOCH = 51, BASE_SEQUENCE = 53, COUNT = 57,
     RECORDS = 61,
 };
 
-/* A batch for a partition. The caller sets `partition`, `batch` and `size`, and `check_append` the rest. */
+/* A batch to append to a partition. The caller sets `partition`, `batch` and `size`, and `check_append` the rest. */
 typedef struct {
     PyObject *partition, *entry;
     uint8_t *batch;
@@ -124,11 +124,11 @@ typedef struct {
 } Append;
 
 int is_online(PyObject *log);
-void report_failure(PyObject *log); /* takes its directory offline for the OSError that is set */
+void report_failure(PyObject *log); /* takes the log's directory offline because of the current OSError */
 int check_append(Append *append);
 int write_batch(const Append *append, PyObject *real_file, int is_first);
 void count_batch(const Append *append);
-int advance(PyObject *partition); /* returns whether requests may have to be woken */
+int advance(PyObject *partition); /* advances the high watermark; returns whether requests may need waking */
 PyObject *native_append_own(PyObject *module, PyObject *const *arguments, Py_ssize_t given);
 
 /* fetch.c and produce.c */
@@ -139,7 +139,7 @@ PyObject *native_serve_produce(PyObject *module, PyObject *const *arguments, Py_
 #pragma GCC visibility pop
 #endif
 
-/* Numbers of `size` bytes with a sign, in the byte order of Kafka. All platforms of the module have the other one. */
+/* Read and write signed big-endian integers of `size` bytes. All supported platforms are little-endian. */
 static inline int64_t read_fixed(const uint8_t *at, int size) {
     uint64_t value = 0;
     __builtin_memcpy(&value, at, (size_t)size);

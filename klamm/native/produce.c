@@ -1,28 +1,28 @@
 /* Serves the ordinary Produce requests of a read event: the native part of server/network/produce_shortcut.py.
  *
- * It does what `handlers/produce.py` does, which is its reference. All batches of a request are checked, then written,
- * then counted (`append.c`). Whatever is not ordinary is declined before anything is counted, and left to Python: all
- * errors, transactions, and what `append.c` declines.
+ * `handlers/produce.py` is the reference implementation. All batches of a request are checked, then written, and then
+ * counted in the log's state (`append.c`). Anything unusual is declined before that state changes, and left to Python:
+ * all errors, transactions, and whatever `append.c` declines.
  */
 #include "native.h"
 
 enum { ZSTD = 4, ZSTD_SINCE = 7, FLEXIBLE_SINCE = 9, TOPIC_IDS_SINCE = 13 };
 
-#define OPENED_BYTES_MAX (1 << 20) /* what one read event may decompress */
+#define OPENED_BYTES_MAX (1 << 20) /* the decompression limit per read event */
 
 typedef struct {
     PyObject *shortcut;
     int64_t version, now_ms, opened_bytes;
     int is_flexible, has_policies, has_woken;
     Reader request;
-    uint8_t *response; /* its end so far; a response is never longer than its request */
+    uint8_t *response; /* the write position; a response is never longer than its request */
     Append *appends;
     Py_ssize_t count;
 } Serving;
 
 /* -- the request -- */
 
-/* The next `size` bytes; NULL if there are not so many. */
+/* Consumes and returns the next `size` bytes, or returns NULL if fewer are left. */
 static const uint8_t *take(Reader *reader, int64_t size) {
     if (size < 0 || size > reader->end - reader->at)
         return NULL;
@@ -30,7 +30,7 @@ static const uint8_t *take(Reader *reader, int64_t size) {
     return reader->at - size;
 }
 
-/* The length of a string, an array or bytes, which has `size` bytes in older versions. -1: null; -2: not ordinary. */
+/* Reads a length prefix: a varint, or `size` bytes in non-flexible versions. Returns -1 for null, -2 to decline. */
 static inline int64_t take_length(Serving *serving, int size) {
     const uint8_t *at;
     if (!serving->is_flexible)
@@ -55,7 +55,7 @@ static int are_same(const uint8_t *one, const uint8_t *other, Py_ssize_t size) {
     return !size;
 }
 
-/* Lengths, names and indexes have the same bytes in the response. This copies what was read from `begin` on. */
+/* Copies the request bytes read since `begin` to the response, which encodes lengths, names and indexes alike. */
 static void repeat(Serving *serving, const uint8_t *begin) {
     uint8_t *at = serving->response;
     for (const uint8_t *end = serving->request.at; begin < end;)
@@ -65,7 +65,7 @@ static void repeat(Serving *serving, const uint8_t *begin) {
 
 /* -- checks: each returns 0 to decline, perhaps with an error -- */
 
-/* As `is_ordinary` in record_checks.py. */
+/* Mirrors `is_ordinary` in record_checks.py. */
 static int check_records(Serving *serving, const Append *append, PyObject *config) {
     const uint8_t *batch = append->batch;
     int64_t codec = read_fixed(batch + ATTRIBUTES, 2), count = read_fixed(batch + COUNT, 4);
@@ -154,7 +154,7 @@ static int check_topic(Serving *serving) {
     if (count <= 0)
         return 0;
     repeat(serving, begin);
-    /* The names of topics are ASCII, so other bytes find none. */
+    /* Topic names are ASCII, so a name with other bytes matches no topic. */
     PyObject *topic = has_id ? PyBytes_FromStringAndSize(name, 16) : PyUnicode_DecodeLatin1(name, size, NULL);
     Py_ssize_t earlier = serving->count;
     int is_ordinary = topic && is_allowed(serving, topic);
@@ -244,7 +244,7 @@ static void serve_frames(Serving *serving, Reader *frames) {
         SET_NUMBER(count, requests, NUMBER(count, requests) + served);
 }
 
-/* As `Stream.send_one`. What it has not sent is left in `responses`. */
+/* Mirrors `Stream.send_one`. Unsent bytes are left in `responses`. */
 static void send_directly(PyObject *shortcut, Reader *responses) {
     int fd = (int)NUMBER(shortcut, fd);
     if (HAS_DESCRIPTORS && fd >= 0 && !number_of(PyObject_CallNoArgs(GET(shortcut, unsent_bytes)))) {

@@ -1,11 +1,11 @@
-/* The records of a batch, checked as Kafka's broker checks what producers send.
+/* Validates the records of a batch, as a Kafka broker does for Produce requests.
  *
  * `walk` is the native form of `walk_in_python` in record_walk.py, where its arguments and results are described; both
- * return the same for any bytes. Every read is bounded by the end of the buffer, also if the bytes change meanwhile.
+ * return the same for any bytes. Every read is bounded by the end of the buffer, even if the bytes change meanwhile.
  */
 #include "native.h"
 
-/* A number of at most `bits` bits in zigzag form. 1: read, 0: the buffer ends, -1: it has too many bytes. */
+/* Reads a zigzag varint of at most `bits` bits. Returns 1 on success, 0 at the buffer's end, -1 if it is too long. */
 static int read_long_number(Reader *reader, int bits, int64_t *number) {
     uint64_t value = 0;
     for (int shift = 0; shift < bits; shift += 7) {
@@ -40,7 +40,7 @@ static inline int read_number(Reader *reader, int bits, int64_t *number) {
     return read_long_number(reader, bits, number);
 }
 
-/* A length and as many bytes; a negative length is null and has none. */
+/* Skips a length-prefixed byte string. A negative length means null. */
 static inline int skip_bytes(Reader *reader, int64_t *length) {
     if (read_number(reader, 32, length) != 1 || *length > reader->end - reader->at)
         return 0;

@@ -1,4 +1,4 @@
-/* Finds the place of a slot in the objects of a class; `native.h` has the access. */
+/* Finds the offset of a `__slots__` member in a class's instances. The accessors are in `native.h`. */
 #include "native.h"
 
 #include <structmember.h>
@@ -15,7 +15,7 @@ int find_slot(Slot *slot, PyTypeObject *type) {
         for (; member && member->name; member++) {
             if (member->type == T_OBJECT_EX && is_same_text(member->name, slot->name)) {
                 PyObject *former = (PyObject *)slot->type;
-                Py_INCREF((PyObject *)type); /* no other class may get its address */
+                Py_INCREF((PyObject *)type); /* so that no other class can reuse the cached address */
                 slot->type = type;
                 slot->offset = member->offset;
                 Py_XDECREF(former);
