@@ -1,4 +1,4 @@
-"""klamm's `NamedTuple` behaves as that of `typing`, which type checkers take it for."""
+"""klamm's `NamedTuple` behaves like `typing.NamedTuple`, which is what type checkers see."""
 
 from __future__ import annotations
 

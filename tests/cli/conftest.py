@@ -1,4 +1,4 @@
-"""Commands that run in the process of the tests leave nothing behind."""
+"""Fixtures that undo the global effects of commands that run in the test process."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 
 @pytest.fixture(autouse=True)
 def root_logger() -> Iterator[None]:
-    """`klamm start` writes the log to the standard error of its test, which is closed later."""
+    """Restore the root logger, which `klamm start` points at the test's stderr. pytest closes that stream later."""
     root = logging.getLogger()
     handlers, level = root.handlers[:], root.level
     yield

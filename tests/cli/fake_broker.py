@@ -16,11 +16,11 @@ from klamm.kproto.messages.header import RequestHeader
 from klamm.kproto.schema import Message
 
 Answer = Callable[[Message, int], Message]
-"""Request and its version -> response. None closes the connection."""
+"""A function from a request and its version to the response. Returning None closes the connection."""
 
 
 class FakeBroker:
-    """`versions`: API key -> (oldest, newest). Serves ApiVersions by itself, in its own versions."""
+    """A fake broker that answers ApiVersions itself. `versions` has the (oldest, newest) version of each API key."""
 
     def __init__(self, versions: dict[int, tuple[int, int]], answer: Answer) -> None:
         self.requests: list[tuple[Message, int]] = []
@@ -34,7 +34,7 @@ class FakeBroker:
         return self
 
     def __exit__(self, *_: object) -> None:
-        with suppress(OSError):  # only Linux needs this to end an accept
+        with suppress(OSError):  # only Linux needs this to interrupt accept()
             self._listener.shutdown(socket.SHUT_RDWR)
         self._listener.close()
         for connection in self._connections:

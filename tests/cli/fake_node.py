@@ -1,7 +1,7 @@
-"""A fake child for tests of the supervisor. The setting `habit` of its plan is empty, die, never, deaf, once or timed.
+"""A fake node process for the supervisor's tests. Its `habit` setting is empty, die, never, deaf, once or timed.
 
-It is ready at once, prints the commands that it gets, and ends when its pipe is closed. `timed` prints their times,
-too: lines of several nodes are not read in the order in which they were written.
+It reports ready immediately, prints the commands that it receives, and exits when its pipe is closed. With `timed` it
+also prints their times, because lines from different nodes are not read in the order in which they were written.
 """
 
 import json

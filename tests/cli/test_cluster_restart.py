@@ -25,7 +25,7 @@ class Load:
         self.count = 0
 
     def __enter__(self) -> Load:
-        self._producer.partitions_for("t")  # creates it
+        self._producer.partitions_for("t")  # creates the topic
         self._thread.start()
         return self
 

@@ -1,6 +1,6 @@
-"""`klamm produce`, `consume`, `groups` and the other commands for a running cluster, and the forms of the command line.
+"""`klamm produce`, `consume`, `groups` and the other commands for a running cluster, and their argument forms.
 
-Their usual output is in compat/features/commands/transcript.txt, as it is for Kafka.
+compat/features/commands/transcript.txt has their usual output, which is the same against Kafka.
 """
 
 from __future__ import annotations

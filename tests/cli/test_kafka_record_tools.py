@@ -28,7 +28,7 @@ def cluster() -> Iterator[Cluster]:
 
 @pytest.fixture
 def tool(cluster: Cluster):
-    """Runs a tool on the cluster with a standard input: exit status, standard output and error."""
+    """Return a function that runs a tool on the cluster with some stdin, and returns (status, stdout, stderr)."""
 
     def run(name: str, *arguments: str, stdin: str = "") -> tuple[int, str, str]:
         return klamm(name, "--bootstrap-server", cluster.bootstrap_servers, *arguments, stdin=stdin)

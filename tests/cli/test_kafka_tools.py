@@ -1,4 +1,4 @@
-"""Kafka's tools without a JVM. compat/clients/java compares them with Kafka's own; here is how scripts call them."""
+"""Kafka's tools without a JVM, called as scripts call them. compat/clients/java compares them with Kafka's own."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def cluster() -> Iterator[Cluster]:
 
 @pytest.fixture
 def tool(cluster: Cluster, capsys: pytest.CaptureFixture[str]):
-    """Runs a tool on the cluster: exit status, standard output and error."""
+    """Return a function that runs a tool on the cluster, and returns (status, stdout, stderr)."""
 
     def run(name: str, *arguments: str) -> tuple[int, str, str]:
         try:

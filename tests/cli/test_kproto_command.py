@@ -15,7 +15,7 @@ DATA = Path(__file__).parents[1] / "data"
 
 
 def kproto(direction: str, lines: list[Any]) -> list[dict[str, Any]]:
-    """The output for some lines. Those that are not bytes are sent as JSON."""
+    """Run `klamm kproto` on the lines and return its parsed output. Lines that are not bytes are sent as JSON."""
     sent = b"".join((line if isinstance(line, bytes) else json.dumps(line).encode()) + b"\n" for line in lines)
     done = subprocess.run(
         [sys.executable, "-m", "klamm", "kproto", direction], input=sent, capture_output=True, timeout=60, check=True
@@ -25,7 +25,7 @@ def kproto(direction: str, lines: list[Any]) -> list[dict[str, Any]]:
 
 
 def sample() -> list[dict[str, Any]]:
-    """Every 50th of Kafka's test vectors, over all messages."""
+    """Return every 50th of Kafka's test vectors, across all messages."""
     found: list[dict[str, Any]] = []
     for path in sorted((DATA / "vectors").glob("*.jsonl.gz")):
         found += [json.loads(line) for line in gzip.decompress(path.read_bytes()).splitlines()]
@@ -37,7 +37,7 @@ RENAMED = {
     **{("TxnOffsetCommitRequest", version): ("generationId", "generationIdOrMemberEpoch") for version in (3, 4, 5)},
     ("StreamsGroupHeartbeatResponse", 0): ("acceptableRecoveryLag", "acceptableRecoveryLagLegacy"),
 }
-"""The former and the present key."""
+"""JSON keys that were renamed, with their old and new names."""
 
 
 def test_decode() -> None:
@@ -85,7 +85,7 @@ def test_batches() -> None:
     answers = kproto("batches", [{"id": i, "hex": line["hex"]} for i, line in enumerate(lines)])
     assert [answer["id"] for answer in answers] == list(range(len(lines)))
     for line, answer in zip(lines, answers, strict=True):
-        assert answer["valid"] == (not line.get("error"))  # some damage Kafka does not mind
+        assert answer["valid"] == (not line.get("error"))  # Kafka accepts some kinds of damage
         if line["valid"]:
             assert answer["records"] == line["records"]
 
@@ -153,7 +153,7 @@ def test_bytes_behind_a_message_are_counted() -> None:
 
 
 def test_strings_that_are_not_utf8_read_as_in_java() -> None:
-    raw = b"\xed\xbd\xbd-\xff-\xed\xa0-\xf0\x9f"  # two surrogates, a byte that cannot be, a character cut off
+    raw = b"\xed\xbd\xbd-\xff-\xed\xa0-\xf0\x9f"  # two surrogates, an invalid byte, a truncated character
     answer = kproto("decode", [{"name": "SaslHandshakeRequest", "version": 0, "hex": f"{len(raw):04x}{raw.hex()}"}])[0]
     assert answer["json"] == {"mechanism": "\ufffd-\ufffd-\ufffd-\ufffd"}
 

@@ -32,7 +32,7 @@ def batch(first: int, count: int, **settings: Any) -> bytes:
 
 
 def dump(capsys: pytest.CaptureFixture[str], *arguments: object) -> tuple[int, list[dict[str, Any]]]:
-    """The exit status and the facts."""
+    """Run `klamm log dump --json`, and return its exit status and output entries."""
     status = main(["log", "dump", "--json", *map(str, arguments)])
     return status, [json.loads(line) for line in capsys.readouterr().out.splitlines()]
 
@@ -120,7 +120,7 @@ def test_an_unknown_compression_type_is_damage(tmp_path: Path, capsys: pytest.Ca
 
 
 def test_zeros_within_an_index(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Such entries end an index for Kafka. The following ones are shown, because lookups can find them."""
+    """Kafka treats zero entries as the end of an index. Later entries are still shown, as lookups can find them."""
     first = batch(0, 3)
     path = segment(tmp_path / "t-0", first, batch(3, 2))
     index, times = path.with_suffix(".index"), path.with_suffix(".timeindex")
@@ -228,7 +228,7 @@ def test_memory_does_not_grow_with_the_file(tmp_path: Path) -> None:
     )
     peaks = []
     for count in (1, 1000):
-        with path.open("wb") as file:  # not in one piece: a child's peak counts what its parent held at the fork
+        with path.open("wb") as file:  # in pieces, because a child's peak memory includes its parent's at the fork
             file.write(one)
             for _ in range(count):
                 file.write(large)

@@ -38,7 +38,7 @@ class ProxyProcess:
         self.address = wait_until_ready(self.process, ready)["bootstrap_servers"]
 
     def stop(self) -> tuple[str, str]:
-        """Stop it, and return its standard output and error."""
+        """Stop the proxy, and return its stdout and stderr."""
         self.process.send_signal(signal.SIGTERM)
         output = self.process.communicate(timeout=START_TIMEOUT_S)
         assert self.process.returncode == 0, output
@@ -109,7 +109,7 @@ def test_tls_and_sasl_in_a_replay(
     trace, settings = str(tmp_path / "a.trace"), tmp_path / "client.properties"
     with Cluster(secure="tls,scram") as secured:
         client, to = secured.client_config, secured.bootstrap_servers
-        monkeypatch.setenv("SSL_CERT_FILE", client["ssl.ca.location"])  # what the system trusts
+        monkeypatch.setenv("SSL_CERT_FILE", client["ssl.ca.location"])  # replaces the system's trust store
         proxy = ProxyProcess(tmp_path, to, "--tls", "--record", trace)
         with WireClient(proxy.address) as wire:
             wire.authenticate(SaslLogin(client["sasl.mechanism"], client["sasl.username"], client["sasl.password"]))

@@ -130,7 +130,7 @@ def test_a_copy_has_the_same_records(cluster):
     assert shown[15]["value"] == "h"
     run("produce copy --json", lines + run("consume source -e --json --registry="))
     assert stored(cluster, "copy") == stored(cluster, "source") * 2
-    # An edited value counts, and so does a schema of the command line.
+    # An edited value is re-encoded, and a schema on the command line overrides the line's.
     run("produce edited --json", json.dumps(json.loads(lines.splitlines()[11]) | {"value": {"price": 2}}))
     run("produce edited --json --value-schema copy-value", lines.splitlines()[15])
     expected = [(price + b'{"price":2}', ()), (prefix_of(cluster, "copy-value") + b"\2h", ())]
@@ -192,7 +192,7 @@ def test_errors(cluster, tmp_path, options, stdin, message):
 
 @contextmanager
 def other_registry(responses):
-    """Its address, and the credentials that it has got."""
+    """Run a fake registry, and yield its address and the credentials that it has received."""
     seen = set()
 
     class Registry(BaseHTTPRequestHandler):
@@ -222,7 +222,7 @@ def test_the_user_and_tls_of_the_broker(cluster, tmp_path):
         assert run(f"consume t -e {options}") == LINE
         with other_registry({"/schemas/types": (401, {})}) as (address, seen):
             assert klamm(*f"consume t -e {options} --registry http://{address}".split()).status == 1
-        assert seen == {None}  # not without TLS
+        assert seen == {None}  # the broker's credentials are not sent without TLS
         (tmp_path / "client.properties").write_text(f"{secured.client_properties}\nbasic.auth.user.info=a:b")
         done = klamm(*f"consume t -e {options}".split())
         assert (done.status, "status 401" in done.err) == (1, True)
@@ -237,7 +237,7 @@ def test_the_user_and_tls_of_the_broker(cluster, tmp_path):
     ],
 )
 def test_another_registry(cluster, tmp_path, settings, user, expected):
-    """It has a path, users of its own, and no contexts for them."""
+    """A third-party registry can have a URL path and its own users, who may not list contexts."""
     responses = {"/sr/schemas/types": (200, ["AVRO"]), "/sr/schemas/ids/77": (200, {"schema": '"int"'})}
     (tmp_path / "client.properties").write_text(settings)
     run("produce other --json", json.dumps({"value": raw(b"\0\0\0\0\x4d\x0e")}))

@@ -1,4 +1,4 @@
-"""`klamm start --secure`: every port that listens, and what it does for a client without credentials."""
+"""`klamm start --secure`: checks what each listening port does for a client without credentials."""
 
 import json
 import os
@@ -46,7 +46,7 @@ def port_of(address):
 
 
 def as_admin(kinds, folder):
-    """The TLS context and the headers of an administrator's HTTP requests."""
+    """Return the TLS context and headers for an administrator's HTTP requests."""
     context = ssl.create_default_context(cafile=folder / "ca.pem" if "tls" in kinds else None)
     if "mtls" in kinds:
         context.load_cert_chain(folder / "client.pem", folder / "client.key")

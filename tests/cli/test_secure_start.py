@@ -165,7 +165,7 @@ def test_users_keep_their_passwords(tmp_path: Path, brokers: int) -> None:
 
 
 def change_users(cluster, deleted=(), changed=()):
-    """As `admin`. Returns the names of all users."""
+    """Delete users and change passwords as `admin`, and return the names of all users."""
     request = AlterUserScramCredentialsRequest
     with WireClient(cluster.nodes[1].bootstrap_servers) as client:
         client.authenticate(SaslLogin("SCRAM-SHA-512", "admin", "own" if not deleted else "admin-secret"))

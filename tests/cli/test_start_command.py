@@ -32,7 +32,7 @@ QUICK = {
     "KAFKA_REPLICA_FETCH_BACKOFF_MS": "20",
     "KAFKA_REPLICA_FETCH_WAIT_MAX_MS": "100",
 }
-"""With Kafka's values, a cluster waits for seconds when it starts and stops."""
+"""Short election timeouts. With Kafka's defaults, a cluster takes seconds to start and stop."""
 
 
 def clean_environment(**more: str) -> dict[str, str]:
@@ -51,7 +51,7 @@ def run(*arguments: str, timeout_s: float = 30, **environment: str) -> subproces
 
 
 def run_here(*arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
-    """Like `run`, in this process: for commands that do not go on to serve."""
+    """Run a command like `run`, but in this process. Only for commands that exit instead of serving."""
     out, err = io.StringIO(), io.StringIO()
     with (
         patch.dict(os.environ, clean_environment(**environment), clear=True),

@@ -46,7 +46,7 @@ def stop(node: subprocess.Popen[str]) -> str:
 
 @pytest.fixture(scope="module")
 def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Two directories of a node that was stopped cleanly, with a topic t of four partitions."""
+    """Create the two log directories of a cleanly stopped node that has a topic `t` with four partitions."""
     base = tmp_path_factory.mktemp("node")
     node, address = serve(base)
     row = CreateTopicsRequest.CreatableTopic
@@ -81,12 +81,15 @@ def line_of(base: Path, name: str, key: str) -> str:
 
 
 def only(base: Path, name: str) -> Path:
-    """A partition's directory in a log directory."""
+    """Return the first partition directory in a log directory."""
     return min((base / name).glob("t-*"))
 
 
 def put_a_partition_into_both(base: Path) -> None:
-    """With another id of its directory, as the metadata may know by now which of the two is the right one."""
+    """Copy a partition into both directories.
+
+    One gets a new directory id, or the metadata could pick the right copy.
+    """
     shutil.copytree(only(base, "b"), base / "a" / only(base, "b").name)
     change(base, "b", line_of(base, "b", "directory.id"), "directory.id=AAAAAAAAAAAAAAAAAAAAEQ")
 

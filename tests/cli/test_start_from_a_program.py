@@ -1,4 +1,4 @@
-"""What programs rely on that start klamm: one line on the standard output, and an end with the program."""
+"""What programs that start klamm rely on: one ready line on stdout, and klamm exiting when they do."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ START = [sys.executable, "-m", "klamm", "start", "--port", "0", "--ready-file", 
 
 @dataclass
 class Started:
-    """A process with what its ready line says, and what it has written since, once it has ended."""
+    """A klamm process and its parsed ready line. `out` and `err` are filled in once it has exited."""
 
     process: subprocess.Popen[str]
     ready: dict[str, Any]
@@ -37,7 +37,7 @@ class Started:
 
 @contextmanager
 def started(*arguments: str) -> Iterator[Started]:
-    """Closes the standard input of the process at the end."""
+    """Start klamm, and close its stdin at the end of the block."""
     pipe = subprocess.PIPE
     with subprocess.Popen(
         [*START, *arguments], stdin=pipe, stdout=pipe, stderr=pipe, text=True, cwd=ROOT, env=ENVIRON
@@ -53,7 +53,7 @@ def started(*arguments: str) -> Iterator[Started]:
 
 def is_running(pid: int) -> bool:
     if sys.platform == "win32":
-        return SYSTEM.has_parent(pid)  # of any process
+        return SYSTEM.has_parent(pid)  # on Windows, this works for any process
     try:
         state = subprocess.check_output(["ps", "-o", "stat=", "-p", str(pid)], text=True)
     except subprocess.CalledProcessError:
@@ -87,7 +87,7 @@ def test_nodes_end_with_the_command(tmp_path: Path) -> None:
 
 @pytest.mark.posix("sends signals")
 def test_a_node_serves_a_parent_of_version_0_1(tmp_path: Path) -> None:
-    """That parent restarts its nodes with the installed version. They leave at SIGUSR1, and end with a pipe."""
+    """A 0.1 supervisor restarts its nodes with the installed version. They leave on SIGUSR1, and exit on pipe EOF."""
     reader, writer = os.pipe()
     ready = tmp_path / "ready.json"
     command = [*START[:6], "--memory", "--ready-file", ready, "--end-with", str(reader), "--registry", "0"]
@@ -104,7 +104,7 @@ def test_a_node_serves_a_parent_of_version_0_1(tmp_path: Path) -> None:
 def test_it_stops_cleanly_when_the_program_that_started_it_is_killed(tmp_path: Path) -> None:
     code = (
         "import subprocess, sys, time\n"
-        "process = subprocess.Popen(sys.argv[1:], stdin=subprocess.PIPE)\n"  # and its standard output is ours
+        "process = subprocess.Popen(sys.argv[1:], stdin=subprocess.PIPE)\n"  # klamm inherits this process's stdout
         "time.sleep(600)"
     )
     command = [sys.executable, "-c", code, *START, "--data-dir", str(tmp_path / "data")]

@@ -48,7 +48,7 @@ if sys.platform != "win32":
 
 @contextmanager
 def killed_after(program: list[str], folder: Path, *arguments: str) -> Iterator[tuple[str, int]]:
-    """The address and process id of a broker."""
+    """Start a broker, yield its address and process id, and kill it afterwards."""
     ready = folder / "ready.json"
     ready.unlink(missing_ok=True)
     command = [sys.executable, *program, "start", "--port", "0", "--ready-file", str(ready), *arguments]
@@ -141,11 +141,11 @@ def test_data_in_the_directories_of_a_split_path_is_used(
     with Cluster(data_dir="klamm-data") as cluster:
         cluster.create_topic("t", partitions=2)
     assert formatted(tmp_path) == sorted(parts) and f"the data is in {first} and {second}" in caplog.text
-    # Another project does not take over the first of them.
+    # Another project must not take over the first of these directories.
     monkeypatch.chdir(blog)
     with Cluster(data_dir="klamm-data") as cluster:
         assert cluster.topics() == []
-    # The steps of the warning.
+    # Follow the steps that the warning gives.
     monkeypatch.chdir(shop)
     first.rename(shop / "klamm-data")
     (second / "t-1").rename(shop / "klamm-data/t-1")

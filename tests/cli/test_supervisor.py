@@ -31,7 +31,7 @@ def fake_nodes(monkeypatch):
 
 
 class Cluster:
-    """A supervisor, its output, and the states that it has reported. Without `check_health` it is in memory."""
+    """A supervisor with its output and reported states. Without `check_health`, the cluster is in-memory."""
 
     def __init__(self, directory, habits, *, apart=False, restart=False, check_health=None, log_format="text"):
         nodes = []
@@ -172,7 +172,7 @@ async def test_a_stopped_node_hears_of_the_end(tmp_path: Path) -> None:
 
 
 class HealthChecks:
-    """The health of a cluster of fake nodes. `problems`: text -> for how many checks."""
+    """A fake health check. `problems` maps each problem to the number of checks that report it."""
 
     def __init__(self, controller_id: int = 1, **problems: int) -> None:
         self.controller_id = controller_id
@@ -193,7 +193,7 @@ def pids(cluster: Cluster) -> list[int]:
 
 
 def restarts(cluster: Cluster) -> list[tuple[int | None, list[int]]]:
-    """The reported progress: the current node, and those that are left."""
+    """Return the reported progress as (current node, remaining nodes) pairs."""
     found: list[tuple[int | None, list[int]]] = []
     for ready in cluster.reported[1:]:
         now = ready["restart"]["node"], ready["restart"]["left"]
@@ -216,7 +216,7 @@ async def test_a_rolling_restart(tmp_path: Path, restart: bool) -> None:
     assert [row["pid"] for row in cluster.reported[-1]["nodes"]] == pids(cluster)
     for ready in cluster.reported:
         assert sum(row["pid"] is None for row in ready["nodes"]) <= 1
-    # The log of a node is another pipe than its report that it serves, and can be read later.
+    # A node's log and its ready report use different pipes, so the log line can arrive later.
     await cluster.until(lambda: all(cluster.lines.count(f"node-{n} | begins") == 2 for n in (1, 2, 3)))
     assert all(cluster.lines.count(f"node-{n} | got stop") == 1 for n in (1, 2, 3))
     cluster.supervisor.stop()

@@ -96,7 +96,7 @@ def test_invalid_arguments(arguments: list[str]) -> None:
 
 
 def test_requests_go_to_the_controller_that_the_metadata_names() -> None:
-    """As in clusters with ZooKeeper, whose brokers do not forward them."""
+    """Brokers of ZooKeeper-based clusters do not forward these requests."""
     versions = {18: (0, 2), 3: (0, 8), 19: (0, 4), 20: (0, 3), 32: (0, 2)}
     addresses: list[str] = []
 

@@ -1,4 +1,4 @@
-"""Requests to another node: responses in order, the newest common version, and an end for every request."""
+"""`Channel`: responses arrive in order, the newest common version is used, and every request gets a result."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
 
 Answering = Callable[[int, int, int, memoryview], bytes | None]
-"""(api key, version, correlation id, body) to the frame that answers, None for no answer."""
+"""A function from (API key, version, correlation id, body) to the response frame, or to None for no response."""
 
 
 class Peer:
@@ -42,7 +42,7 @@ class Peer:
             ]
             return framed(correlation_id, ApiVersionsResponse(error_code=0, api_keys=rows), version, 0)
         request = HeartbeatRequest.decode(body, version)
-        # The generation comes back as the throttle time: which answer is whose can be told.
+        # Echo the generation as the throttle time, so that responses can be matched to requests.
         return framed(
             correlation_id,
             HeartbeatResponse(throttle_time_ms=request.generation_id, error_code=errors.NONE),
@@ -194,7 +194,7 @@ async def test_the_one_with_the_least_time_need_not_be_the_first(peer: Peer, cha
     await one.send(heartbeat(1)).future()
     peer.answer = lambda *_: None
     replies = [one.send(heartbeat(n), timeout_ms=ms).future() for n, ms in enumerate([60_000, 50, 60_000])]
-    # The connection is of no use to the others either.
+    # The timeout closes the connection, so the other requests fail too.
     assert [await failed(reply) for reply in replies] == [errors.REQUEST_TIMED_OUT] * 3
 
 

@@ -83,7 +83,7 @@ def test_a_lost_response_does_not_duplicate_the_records_of_an_idempotent_produce
     lost = []
 
     def losing(operation):
-        """Every other response to Produce is lost."""
+        """Wrap an operation so that every other Produce response is lost."""
         result = None
         while True:
             try:

@@ -1,4 +1,4 @@
-"""The blocking client: the newest common version, and peers that are no brokers."""
+"""`WireClient`: version negotiation, and peers that are not Kafka brokers."""
 
 from __future__ import annotations
 

@@ -27,7 +27,7 @@ def test_effect(rule: str, effect: Effect) -> None:
 
 
 def test_garbled_bytes() -> None:
-    """Size and correlation id stay, and a seed repeats the rest."""
+    """The size and correlation id are unchanged, and the same seed garbles the same bytes."""
     rule = parse_rule("do=garble,bytes=1")
     frame = b"".join(CHUNKS)
     (first,), (again,) = (effect_on(rule, CHUNKS, SeededEntropy(3)).chunks for _ in range(2))

@@ -18,11 +18,11 @@ WITHOUT = {
     "DescribeLogDirs",  # up to version 2 only the directories, which the request does not name, have errors
     "ElectLeaders",  # version 0
 }
-"""APIs that need the response of the server, in some version."""
+"""APIs for which, in some version, an error can only be injected into the server's response."""
 
 
 def filled(cls: type[Struct], version: int) -> Any:
-    """A request with one item in each array."""
+    """Build a request with one item in each array."""
     values: dict[str, Any] = {}
     for field in cls.__schema__.fields:
         if not (field.exists_in(version) or field.tagged_in(version)):

@@ -20,7 +20,7 @@ from klamm.runtime.entropy import SeededEntropy
 
 
 class Request(NamedTuple):
-    """A request as a server's pipeline has it."""
+    """A minimal `MatchedRequest`."""
 
     message: Message | None
     version: int = 9

@@ -1,4 +1,4 @@
-"""Reading rules from TOML, JSON and the command line; how they match and count; errors that show the way out."""
+"""Parsing rules from TOML, JSON and the command line, how they match and count, and their error messages."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from klamm.kproto import apis, errors
 
 
 def due(rule: Rule, count: int) -> list[int]:
-    """Which of the next matching requests get the fault, counted from 1."""
+    """Return which of the next `count` matching requests get the fault, counted from 1."""
     return [n for n in range(1, count + 1) if rule.count()]
 
 

@@ -1,4 +1,4 @@
-"""`klamm cluster hand-over` from its first line to its last. klamm plays Kafka; compat/clusters/hand_over has Kafka."""
+"""End-to-end tests of `klamm cluster hand-over`. klamm stands in for Kafka; compat/clusters/hand_over uses Kafka."""
 
 import dataclasses
 import io
@@ -55,7 +55,7 @@ def kill(folder):
 
 @pytest.fixture
 def old_is_kafka(monkeypatch):
-    """The nodes 1 and 2 say that they are Kafka."""
+    """Make nodes 1 and 2 appear to run Kafka."""
     real, kafka = members.software_of, members.Software("kafka", "Kafka 4.4")
     monkeypatch.setattr(
         members, "software_of", lambda *given: {key: kafka if key < 3 else one for key, one in real(*given).items()}
@@ -64,7 +64,7 @@ def old_is_kafka(monkeypatch):
 
 @pytest.fixture
 def klamm(capsys, monkeypatch):
-    """Runs `klamm cluster`. It gets Ctrl-C when it waits with the words `until`."""
+    """Return a function that runs `klamm cluster`, and interrupts it when a waiting message contains `until`."""
     tell = hand_over._Output.waiting
 
     def run(server, *arguments, status=0, until=None):
@@ -149,7 +149,7 @@ def test_step_by_step_with_a_topic_created_meanwhile(klamm, capsys, tmp_path):
     assert (values(capsys, new, "orders"), values(capsys, new, "late")) == (written, ["last"])
     state = run_on(new, describe_cluster())
     assert [voter.node_id for voter in state.quorum.voters] == [2]
-    # One change of the leader: the broker was not fenced when it became the only voter.
+    # Only one leader change: the broker was not fenced when it became the only voter.
     assert {(one.leader_id, one.leader_epoch) for one in state.partitions} == {(2, 1)}
     assert list(run_on(new, members.default_settings())) == ["min.insync.replicas"]
     described = run_on(new, topics.list_topics(["orders"]))
@@ -241,7 +241,7 @@ def test_giving_up_after_join_leaves_nothing_behind(klamm, capsys, second_is_kaf
         assert "klamm has the whole cluster" in klamm(old, "hand-over", "--to", "klamm", "--yes")
         assert list(run_on(old, members.default_settings())) == ["min.insync.replicas"]
 
-        # The next new node may have the same id, and with it the former cordon.
+        # The next new node may reuse the id, and so inherit the old cordon.
         new = last_event(klamm(old, *go, "--json", "--until", "replicas"))["bootstrap_servers"]
         assert set(map(tuple, replicas(new).values())) == {(2,)}
         assert values(capsys, new, "orders") == written
@@ -375,7 +375,7 @@ def test_obstacles_of_the_moment(klamm):
             produce(cluster, "orders", "x" * 900_000)
         run_on(server, configs.alter_configs(configs.BROKER, "3", [("leader.replication.throttled.rate", "1")]))
         run_on(server, configs.alter_configs(configs.TOPIC, "orders", [("leader.replication.throttled.replicas", "*")]))
-        cluster.create_topic("later")  # broker 3 has the settings when it has this topic
+        cluster.create_topic("later")  # once broker 3 knows this topic, it also knows the configs
         run_on(server, topics.reassign({("orders", 0): [2]}))
         moving = "a reassignment of orders-0 is in progress: wait for its end, or cancel it"
         throttled = (

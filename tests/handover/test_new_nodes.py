@@ -322,7 +322,7 @@ def test_a_node_that_knocks_during_the_start_is_served_after_it(monkeypatch):
     async def knock_first(metadata):
         early.append(WireClient(address))
         early[0].send(ApiVersionsRequest(), 0)
-        for _ in range(20):  # turns of the event loop
+        for _ in range(20):  # event loop iterations
             await asyncio.sleep(0)
         await start(metadata)
 

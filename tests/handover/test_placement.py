@@ -1,4 +1,4 @@
-"""Where the partitions of a hand-over go."""
+"""The replica placement of a hand-over."""
 
 from collections import Counter
 

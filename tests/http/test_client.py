@@ -1,4 +1,4 @@
-"""Requests to other nodes."""
+"""The HTTP client for requests to other nodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Paths and their handlers."""
+"""Routing of paths to handlers."""
 
 from __future__ import annotations
 

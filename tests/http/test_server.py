@@ -26,7 +26,7 @@ LIMITS = Limits(header_bytes=2000, body_bytes=1000, all_bodies_bytes=1500, conne
 
 
 class Site:
-    """Responds with the request, or as `respond` says."""
+    """A handler that echoes the request, unless a test replaces `respond`."""
 
     def __init__(self) -> None:
         self.requests: list[Request] = []
@@ -327,7 +327,7 @@ async def test_a_streamed_body_notices_a_client_that_reads_slowly_or_leaves(conn
 
 
 class FakeTransport:
-    """Keeps what is written."""
+    """A transport that records what is written."""
 
     def __init__(self) -> None:
         self.written, self.is_closed, self.is_reading = b"", False, True
@@ -362,7 +362,7 @@ def connected(clock: FakeClock, site: Site) -> tuple[HttpConnection, Any]:
 def test_a_slow_request_is_refused(site: Site, sent: str) -> None:
     clock = FakeClock()
     connection, transport = connected(clock, site)
-    for character in sent:  # each byte is progress, but the time is for the whole request
+    for character in sent:  # the timeout covers the whole request, not each byte
         connection.data_received(character.encode())
         clock.advance(1)
     clock.advance(999 - len(sent))
@@ -379,7 +379,7 @@ def test_empty_lines_before_requests(site: Site, size: int) -> None:
     data = b"\r\n\nPUT / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\n\r\n\r\na\r\n" * 2
     for at in range(0, len(data), size):
         connection.data_received(data[at : at + size])
-    clock.advance(4000)  # the last line is not the start of a request that is late
+    clock.advance(4000)  # the trailing empty line must not start a request timeout
     assert [request.body for request in site.requests] == [b"\r\na"] * 2
     assert not transport.is_closed
 

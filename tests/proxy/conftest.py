@@ -81,7 +81,7 @@ def cluster() -> Iterator[Cluster]:
 
 @pytest.fixture
 def proxied(cluster: Cluster) -> Iterator[Starting]:
-    """Start proxies with rules in front of the cluster."""
+    """Return a function that starts a proxy with the given rules in front of the cluster."""
     started: list[Running] = []
 
     def start(*rules: Rule, **more: Any) -> Running:

@@ -25,7 +25,7 @@ NOT_NODES = {
 
 
 def full(cls: type[Struct], version: int, depth: int = 0) -> Any:
-    """A struct with two items in each array, and with an unknown tagged field."""
+    """Build a struct with two items in each array and an unknown tagged field."""
     values: dict[str, Any] = {}
     for field in cls.__schema__.fields:
         if not (field.exists_in(version) or field.tagged_in(version)):

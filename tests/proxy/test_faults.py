@@ -33,7 +33,7 @@ def consumed(running: Running, topic: str, count: int) -> list[bytes]:
     consumer = KafkaConsumer(
         topic, bootstrap_servers=running.address, auto_offset_reset="earliest", consumer_timeout_ms=20000
     )
-    # The numbers first: behind the last one nobody waits for another message.
+    # `range` comes first, so that `zip` does not wait for another message after the last.
     values = [message.value for _, message in zip(range(count), consumer, strict=False)]
     consumer.close()
     return values
@@ -70,7 +70,7 @@ def test_an_error_for_good_reaches_the_application(proxied: Starting) -> None:
 
 
 def test_an_error_in_place_of_what_the_server_has_done(proxied: Starting) -> None:
-    """With `forward` the record is written although the producer gets an error. The sequence detects its retry."""
+    """With `forward`, the record is written although the producer gets an error. Its retry is deduplicated."""
     topic = new_topic()
     running = proxied(parse_rule(f"api=Produce,nth=1,topic={topic},do=error,error=REQUEST_TIMED_OUT,forward=true"))
     sending = producer(running)

@@ -46,7 +46,7 @@ def cluster() -> Iterator[Cluster]:
 
 @pytest.fixture(params=["broker", "proxy"])
 def connect(request, cluster):
-    """Returns a client whose requests meet the given rules."""
+    """Return a function that connects a client whose requests are subject to the given rules."""
     with contextlib.ExitStack() as stack:
 
         def connect(*rules, node=1, cluster=cluster):
@@ -84,11 +84,11 @@ WITH_ITEMS = {
 WITHOUT_ITEM_ERRORS = {"DescribeLogDirs", "ListPartitionReassignments", "ConsumerGroupHeartbeat"}
 IDS = [bytes(15) + bytes([number]) for number in (1, 2)]
 NAMES = list(map(uuid_text, IDS))
-"""The name of a topic is also the text of its id."""
+"""Each topic's name is the string form of its id."""
 
 
 def doubled(cls, version, index=0):
-    """A request with two elements in each array."""
+    """Build a request with two elements in each array."""
     values = {}
     for field in cls.__schema__.fields:
         plain = {"string": NAMES, "uuid": IDS, "int32": [0, 1], "int64": [0, 1]}.get(field.type)
@@ -104,7 +104,7 @@ def doubled(cls, version, index=0):
 
 
 def test_all_apis(connect, monkeypatch):
-    """In place of its handler, each API has one that returns a certain error for all items."""
+    """Each API's handler is replaced by one that returns a marker error for all items."""
     kinds = {name: kind for kind, names in WITH_ITEMS.items() for name in names.split()}
     matches = {
         kind: f"topic={NAMES[0]},partition=1" if kind == "partition" else f"{kind}={NAMES[0]}" for kind in WITH_ITEMS

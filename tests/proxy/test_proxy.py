@@ -27,7 +27,7 @@ from tests.proxy.conftest import Starting
 
 TLS = Path(__file__).parents[1] / "data" / "tls"
 Answering = Callable[[bytes], bytes | None]
-"""A frame to the frame that answers it; None for no answer. Both without sizes."""
+"""A function from a request frame to its response frame, or to None for no response. Neither has a size prefix."""
 
 
 class Server:
@@ -245,7 +245,7 @@ async def test_a_server_whose_certificate_is_not_trusted(between: Between) -> No
 
 
 async def test_tls_passes_through(between: Between) -> None:
-    """The handshake reaches the server unchanged. It has no certificate, so its refusal comes back."""
+    """The handshake reaches the server unchanged. The server has no certificate, and its refusal reaches the client."""
     seen = bytearray()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -26,7 +26,7 @@ from tests.proxy.conftest import Running
 
 
 def session(address: str) -> None:
-    """An idempotent producer and a group of one."""
+    """Run an idempotent producer and a consumer group with one member."""
     producer = KafkaProducer(bootstrap_servers=address, client_id="app")
     for i in range(4):
         producer.send("orders", b"%d" % i).get(timeout=20)
@@ -39,7 +39,7 @@ def session(address: str) -> None:
 
 @pytest.fixture(scope="module")
 def lines() -> list[str]:
-    """A recorded session."""
+    """Record a session, and return the lines of its trace."""
     with Cluster() as cluster:
         running = Running(cluster.bootstrap_servers)
         session(running.address)
@@ -114,7 +114,7 @@ def test_a_server_that_comes_up_is_asked_again(lines: list[str], fresh: Cluster)
 
 
 def test_what_the_recorded_server_never_saw_is_left_out(fresh: Cluster) -> None:
-    """Responses of faults did not come from the server, so a replay does not expect them."""
+    """Responses that a fault produced did not come from the server, so a replay does not expect them."""
     rules = [parse_rule("api=ListGroups,nth=1,do=error,error=NOT_COORDINATOR")]
     running = Running(fresh.bootstrap_servers, rules)
     request = ListGroupsRequest(states_filter=[], types_filter=[])
@@ -136,7 +136,7 @@ def test_a_trace_can_be_shown(lines: list[str]) -> None:
         assert f"> {name} v" in text
         assert f"< {name} v" in text
     assert "orders[0]" in text
-    assert text.count("closed by the") == text.count("opened by")  # by the proxy where it was stopped first
+    assert text.count("closed by the") == text.count("opened by")  # by the proxy, if it was stopped first
 
 
 @pytest.mark.parametrize(

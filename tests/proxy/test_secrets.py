@@ -63,7 +63,7 @@ REQUESTS = {
 
 
 def told(exchange: Exchange, *, has_secrets: bool = False) -> tuple[str, str]:
-    """The full output, and the trace."""
+    """Return the printer's full output and the trace for an exchange."""
     shown: list[str] = []
     recorded: list[str] = []
     clock, link = FakeClock(), RecordedLink(1, ("broker", 9092))

@@ -1,4 +1,4 @@
-"""Background work that fails leaves a log line, and whoever waits for it or behind it gets a result."""
+"""Failed background work is logged, and whatever waits for it or is queued behind it still gets a result."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def test_jobs_behind_a_failed_delivery_are_delivered():
 
 
 async def test_a_bug_while_connecting_fails_the_requests():
-    """The clock stands still, so no timeout can end them."""
+    """The clock is stopped, so the requests cannot fail by a timeout."""
     network, clock = SimpleNamespace(connect=buggy), FakeClock()
     channel = Channel(Channels(network, clock), "host", 1, client_id="c", request_timeout_ms=1000)
     async with asyncio.timeout(10):

@@ -171,7 +171,7 @@ def test_draining_one_lane_does_not_wait_for_others() -> None:
 
 @pytest.mark.parametrize("kind", ["thread", "lanes", "inline"])
 def test_a_failed_job_does_not_keep_its_buffers(kind: str) -> None:
-    """They may have 100 MB, and garbage collections are rare."""
+    """A job's buffers can be 100 MB, and garbage collections are rare."""
 
     class Buffer:
         pass

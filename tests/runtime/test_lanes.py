@@ -1,4 +1,4 @@
-"""Lanes: order, limits of a turn, waiting, and the end."""
+"""`Lane`: ordering, the limits per event loop iteration, waiting, and closing."""
 
 from __future__ import annotations
 

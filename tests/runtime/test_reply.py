@@ -95,7 +95,7 @@ async def test_an_error_that_is_never_read_is_not_logged(caplog: pytest.LogCaptu
 
 
 class Waiting:
-    """Serves `wait…` with a reply that the test resolves, other requests at once."""
+    """A handler that answers `wait…` requests with a reply that the test resolves, and others immediately."""
 
     def __init__(self) -> None:
         self.replies: dict[bytes, Reply[Encoded]] = {}
@@ -150,7 +150,7 @@ async def test_a_reply_for_a_closed_connection() -> None:
         peer = socket.create_connection(("127.0.0.1", port))
         peer.sendall(frame(b"wait1"))
         await eventually(lambda: len(waiting.replies) == 1)
-        peer.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # a reset, not an end
+        peer.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # close with a reset
         peer.close()
         await eventually(lambda: listener.connection_count == 0)
         waiting.replies[b"wait1"].resolve([frame(b"one")])

@@ -1,4 +1,4 @@
-"""The time in which an event loop does not run counts neither for readings nor for timers."""
+"""`RunningClock`: event loop stalls count neither for readings nor for timers."""
 
 from klamm.runtime.running_clock import STALL_MS, RunningClock
 from tests.clock import FakeClock

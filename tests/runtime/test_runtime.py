@@ -1,4 +1,4 @@
-"""The runtime of a node: when it is idle, its threads, its two clocks, and its end."""
+"""`Runtime`: idleness, threads, the two clocks, and closing."""
 
 from __future__ import annotations
 
@@ -148,7 +148,7 @@ async def test_long_work_is_sliced_while_kafkas_time_stands_still():
 
 
 async def test_a_timer_without_a_delay_fires_while_kafkas_time_stands_still():
-    """Commands of coordinators continue their long work with such a timer."""
+    """Coordinator commands use such a timer to continue long work."""
     runtime, fired = Runtime(FakeClock(), ManualClock()), []
     runtime.kafka_clock.call_later(0, lambda: fired.append(0))
     runtime.kafka_clock.call_later(1, lambda: fired.append(1))

@@ -1,4 +1,4 @@
-"""Long work: the first step at once, the others in turn, and no work waits for more than a step of another."""
+"""`Scheduler`: the first step runs immediately, and the others round-robin, one step of each generator at a time."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.clock import FakeClock
 
 
 class SlowClock(FakeClock):
-    """Each call takes 3 ms."""
+    """A clock that advances by 3 ms with each reading."""
 
     def monotonic_ms(self) -> float:
         self.now_ms += 3
@@ -153,7 +153,7 @@ def test_a_work_goes_on_behind_a_first_step_by_hand() -> None:
 
 
 class StoppedTime(SystemClock):
-    """A clock of an event loop that stands still: its timers never fire."""
+    """A stopped clock on a real event loop. Its timers never fire."""
 
     def monotonic_ms(self) -> float:
         return 0.0

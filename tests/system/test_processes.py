@@ -15,7 +15,7 @@ while True:
 
 
 def test_terminate_is_not_a_kill(tmp_path):
-    python = getattr(sys, "_base_executable", sys.executable)  # on Windows, that of a venv is only a launcher
+    python = getattr(sys, "_base_executable", sys.executable)  # on Windows, a venv's python.exe is only a launcher
     with open(tmp_path / "log", "wb") as log, spawn_server([python, "-c", SERVER], tmp_path, log) as server:
         try:
             wait_until(lambda: b"ready" in (tmp_path / "log").read_bytes(), "the server's start")

@@ -181,7 +181,7 @@ def test_small_responses_are_sent_at_once_by_asyncio() -> None:
 
 
 def hosts_of(sockets):
-    """Closes them."""
+    """Close the sockets, and return their hosts."""
     hosts, ports = zip(*(bound.getsockname()[:2] for bound in sockets), strict=True)
     for bound in sockets:
         bound.close()
@@ -196,7 +196,7 @@ async def test_the_loopback_has_both_families_and_nothing_else(host):
 
 
 def fail_on_ipv6(monkeypatch, *codes):
-    """The next attempts to bind ::1 get these errors."""
+    """Make the next attempts to bind ::1 fail with these errors."""
     bound, left = tcp._bound, list(codes)
 
     def failing(family, *more):
