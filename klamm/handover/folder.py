@@ -33,15 +33,15 @@ def addresses_in(listeners: str) -> dict[str, Address]:
     return {name: address for name, address in entries.items() if address is not None}
 
 
-def folder_of(wishes: HandOverOptions, node_id: int) -> Path:
-    return wishes.directory / f"node-{node_id}"
+def folder_of(options: HandOverOptions, node_id: int) -> Path:
+    return options.directory / f"node-{node_id}"
 
 
 def node_of(
-    node_id: int, settings: Mapping[str, str], wishes: HandOverOptions, client_listener: str, registry_port: int | None
+    node_id: int, settings: Mapping[str, str], options: HandOverOptions, client_listener: str, registry_port: int | None
 ) -> NewNode:
     """Build a `NewNode` from its settings. Raises ValueError if the id, roles or listeners are wrong."""
-    config = folder_of(wishes, node_id) / SETTINGS_FILE
+    config = folder_of(options, node_id) / SETTINGS_FILE
     roles = sorted(split_list(settings.get("process.roles", "")))
     addresses = addresses_in(settings.get(LISTENERS, "")) | addresses_in(settings.get(ADVERTISED, ""))
     addresses = {name: Address(advertised_host(host), port) for name, (host, port) in addresses.items()}
@@ -64,72 +64,72 @@ def node_of(
     )
 
 
-def write(design: TargetCluster, wishes: HandOverOptions) -> None:
+def write(target: TargetCluster, options: HandOverOptions) -> None:
     """Write the hand-over directory. Raises ValueError or OSError.
 
     If the process is killed meanwhile, `read` finds either all nodes or none.
     """
-    if read(wishes, design.cluster_id):
-        raise ValueError(f"{wishes.directory} has the files of an earlier run")
+    if read(options, target.cluster_id):
+        raise ValueError(f"{options.directory} has the files of an earlier run")
     index = {
-        "cluster_id": design.cluster_id,
-        "engine": wishes.engine,
-        "nodes": [node.node_id for node in design.nodes],
-        "registry_ports": {node.node_id: node.registry_port for node in design.nodes if node.registry_port},
-        "client_listener": design.client_listener,
-        "old_controllers": design.old_controllers,
+        "cluster_id": target.cluster_id,
+        "engine": options.engine,
+        "nodes": [node.node_id for node in target.nodes],
+        "registry_ports": {node.node_id: node.registry_port for node in target.nodes if node.registry_port},
+        "client_listener": target.client_listener,
+        "old_controllers": target.old_controllers,
     }
-    wishes.directory.mkdir(parents=True, exist_ok=True)
+    options.directory.mkdir(parents=True, exist_ok=True)
     # The first index claims the directory. The nodes only exist once the second index lists them.
-    _write_index(wishes, index | {"nodes": []})
-    for node in design.nodes:
+    _write_index(options, index | {"nodes": []})
+    for node in target.nodes:
         lines = [f"{name}={escape_for_java(text)}\n" for name, text in node.settings.items()]
         write_private(node.config, "".join([_HEADER, *lines]).encode())
-    _write_index(wishes, index)
+    _write_index(options, index)
 
 
-def read(wishes: HandOverOptions, cluster_id: str | None) -> list[NewNode]:
+def read(options: HandOverOptions, cluster_id: str | None) -> list[NewNode]:
     """Read the new nodes of an earlier run, including the user's edits. Returns [] if there was no earlier run.
 
     Raises ValueError or OSError.
     """
-    if not os.path.lexists(wishes.directory) or (
-        wishes.directory.is_dir() and set(os.listdir(wishes.directory)) <= {f"{_INDEX}.tmp"}
+    if not os.path.lexists(options.directory) or (
+        options.directory.is_dir() and set(os.listdir(options.directory)) <= {f"{_INDEX}.tmp"}
     ):
         return []
-    index = _index(wishes)
+    index = _index(options)
     if not index["nodes"]:
         return []
     if cluster_id not in (None, index["cluster_id"]):
         raise ValueError(
-            f"{wishes.directory} belongs to cluster {index['cluster_id']}, not {cluster_id}: choose another --dir"
+            f"{options.directory} belongs to cluster {index['cluster_id']}, not {cluster_id}: choose another --dir"
         )
-    if index["engine"] != wishes.engine:
-        raise ValueError(f"{wishes.directory} has a hand-over to {index['engine']}: choose another --dir or --to")
+    if index["engine"] != options.engine:
+        raise ValueError(f"{options.directory} has a hand-over to {index['engine']}: choose another --dir or --to")
     nodes = []
     for node_id in index["nodes"]:
-        entries = read_properties(str(folder_of(wishes, node_id) / SETTINGS_FILE))
+        entries = read_properties(str(folder_of(options, node_id) / SETTINGS_FILE))
         settings, port = {each.name: each.value for each in entries}, index.get("registry_ports", {}).get(str(node_id))
-        nodes.append(node_of(node_id, settings, wishes, index["client_listener"], port))
-    _refuse_other_wishes(nodes, wishes)
+        nodes.append(node_of(node_id, settings, options, index["client_listener"], port))
+    _reject_conflicting_options(nodes, options)
     return nodes
 
 
-def _refuse_other_wishes(nodes: list[NewNode], wishes: HandOverOptions) -> None:
+def _reject_conflicting_options(nodes: list[NewNode], options: HandOverOptions) -> None:
     """Raise ValueError if an option contradicts the existing node files, because it would be silently ignored."""
     brokers = sum(bool(node.address) for node in nodes)
     is_met = {
-        "--brokers": wishes.brokers in (None, brokers),
-        "--controllers": wishes.controllers in (None, len(nodes) - brokers),
-        "--registry": wishes.registry_port in (None, nodes[0].registry_port),
+        "--brokers": options.brokers in (None, brokers),
+        "--controllers": options.controllers in (None, len(nodes) - brokers),
+        "--registry": options.registry_port in (None, nodes[0].registry_port),
     }
     for node in nodes:
-        for name, text in wishes.overrides_of(node.node_id).items():
+        for name, text in options.overrides_of(node.node_id).items():
             if name != SUPER_USERS and node.settings.get(name) != text:
                 is_met[f"--override {name}"] = False
     if other := [option for option, each in is_met.items() if not each]:
         raise ValueError(
-            f"{other[0]} differs from the nodes in {wishes.directory}: leave it out and edit their files, or remove "
+            f"{other[0]} differs from the nodes in {options.directory}: leave it out and edit their files, or remove "
             "the folder if they have never run"
         )
 
@@ -143,9 +143,9 @@ def earlier_settings(log_dir: str, cluster_id: str) -> dict[str, str]:
     return {}
 
 
-def forget_old_controllers(nodes: list[NewNode], wishes: HandOverOptions) -> None:
+def forget_old_controllers(nodes: list[NewNode], options: HandOverOptions) -> None:
     """Remove the departed controllers' addresses from the node files, because another cluster may reuse the ports."""
-    old = _index(wishes)["old_controllers"]
+    old = _index(options)["old_controllers"]
     for node in nodes:
         before = node.settings.get(BOOTSTRAP, "")
         after = ",".join(address for address in split_list(before) if address not in old)
@@ -155,18 +155,18 @@ def forget_old_controllers(nodes: list[NewNode], wishes: HandOverOptions) -> Non
             write_private(node.config, changed)
 
 
-def _write_index(wishes: HandOverOptions, index: Mapping[str, object]) -> None:
-    RealDisk().write_atomic(str(wishes.directory / _INDEX), json.dumps(index, indent=1).encode())
+def _write_index(options: HandOverOptions, index: Mapping[str, object]) -> None:
+    RealDisk().write_atomic(str(options.directory / _INDEX), json.dumps(index, indent=1).encode())
 
 
-def _index(wishes: HandOverOptions) -> dict[str, Any]:
-    path = wishes.directory / _INDEX
+def _index(options: HandOverOptions) -> dict[str, Any]:
+    path = options.directory / _INDEX
     index = json_object(path.read_bytes()) if path.is_file() else {}
     if not index.keys() >= {"cluster_id", "engine", "nodes", "client_listener", "old_controllers"}:
-        raise ValueError(f"{wishes.directory} is not the folder of a hand-over, and not empty: choose another --dir")
+        raise ValueError(f"{options.directory} is not the folder of a hand-over, and not empty: choose another --dir")
     return index
 
 
-def cluster_of(wishes: HandOverOptions) -> str:
+def cluster_of(options: HandOverOptions) -> str:
     """Return the cluster id that is stored in the hand-over directory."""
-    return str(_index(wishes)["cluster_id"])
+    return str(_index(options)["cluster_id"])

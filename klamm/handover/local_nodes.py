@@ -25,44 +25,44 @@ _HEAP: Final = "1g"
 _JAVA_VARIABLES: Final = ("KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_OPTS")
 
 
-def commands(node: NewNode, wishes: HandOverOptions, cluster_id: str) -> list[str]:
+def commands(node: NewNode, options: HandOverOptions, cluster_id: str) -> list[str]:
     """Return the shell commands that format and start the node."""
-    if wishes.engine != KAFKA:
+    if options.engine != KAFKA:
         return [shlex.join(["klamm", *arguments]) for arguments in _klamm_arguments(node, cluster_id)]
-    options = " ".join(_java_options(node))
+    jvm_options = " ".join(_java_options(node))
     start = shlex.join(["kafka-server-start.sh", str(node.config)])
     return [
         shlex.join(["kafka-storage.sh", *_format_arguments(node, cluster_id)]),
-        f"KAFKA_OPTS={shlex.quote(options)} {start}" if options else start,
+        f"KAFKA_OPTS={shlex.quote(jvm_options)} {start}" if jvm_options else start,
     ]
 
 
-def missing_programs(wishes: HandOverOptions) -> list[str]:
+def missing_programs(options: HandOverOptions) -> list[str]:
     """Return an error message if this machine lacks a program that `ensure_running` needs. Downloads nothing."""
-    if wishes.engine != KAFKA or wishes.installation is not None:
+    if options.engine != KAFKA or options.installation is not None:
         return []
     try:
-        Installation.check_release(wishes.release or KAFKA_VERSION)
+        Installation.check_release(options.release or KAFKA_VERSION)
     except ValueError as error:
         return [f"--start cannot start the new nodes: {error}"]
     return []
 
 
-def ensure_running(node: NewNode, wishes: HandOverOptions, cluster_id: str) -> None:
+def ensure_running(node: NewNode, options: HandOverOptions, cluster_id: str) -> None:
     """Format and start the node unless it is running, without waiting for it. Raises ValueError or OSError."""
     folder = node.config.parent
     if detached.is_running(folder / _LOG):
         return
-    if wishes.engine == KAFKA:
-        kafka = wishes.installation or Installation.of_release(wishes.release or KAFKA_VERSION)
+    if options.engine == KAFKA:
+        kafka = options.installation or Installation.of_release(options.release or KAFKA_VERSION)
         log4j = folder / "log4j2.properties"
         if not log4j.exists():
             log4j.write_text(log4j_settings("SYSTEM_OUT", "info", org_apache_kafka_common_config="warn"))
-        options = [*_java_options(node), *" ".join(os.environ.get(name, "") for name in _JAVA_VARIABLES).split()]
+        jvm_options = [*_java_options(node), *" ".join(os.environ.get(name, "") for name in _JAVA_VARIABLES).split()]
         steps = [
             kafka.java("kafka.tools.StorageTool", *_format_arguments(node, cluster_id), log4j=log4j,
                        options=["-XX:TieredStopAtLevel=1"]),
-            kafka.java("kafka.Kafka", str(node.config), log4j=log4j, heap=_HEAP, options=options),
+            kafka.java("kafka.Kafka", str(node.config), log4j=log4j, heap=_HEAP, options=jvm_options),
         ]  # fmt: skip
     else:
         steps = [[sys.executable, "-m", "klamm", *each] for each in _klamm_arguments(node, cluster_id)]

@@ -18,12 +18,12 @@ from klamm.system.humanize import duration_text, size_text
 _SCHEMAS: Final = "_schemas"
 
 
-def overview(plan: Plan, wishes: HandOverOptions, rate: int) -> Iterator[str]:
-    level, engine = plan.levels.get(features.METADATA_VERSION, 0), ENGINE_NAMES[wishes.engine]
-    yield f"Cluster {plan.state.cluster_id} goes to {engine}{f' {wishes.release}' if wishes.release else ''}."
+def overview(plan: Plan, options: HandOverOptions, rate: int) -> Iterator[str]:
+    level, engine = plan.levels.get(features.METADATA_VERSION, 0), ENGINE_NAMES[options.engine]
+    yield f"Cluster {plan.state.cluster_id} goes to {engine}{f' {options.release}' if options.release else ''}."
     if not plan.staying:
         return
-    needs = f" (Kafka {members.release_of(level)} or newer)" if wishes.engine == KAFKA else ""
+    needs = f" (Kafka {members.release_of(level)} or newer)" if options.engine == KAFKA else ""
     others = [f"{name} {used}" for name, used in sorted(plan.levels.items()) if name != features.METADATA_VERSION]
     counts = Counter(partition.topic for partition in plan.state.partitions)
     internal = [f"{name} ({counts[name]})" for name in (*INTERNAL_TOPICS, _SCHEMAS) if name in counts]
@@ -40,36 +40,36 @@ def overview(plan: Plan, wishes: HandOverOptions, rate: int) -> Iterator[str]:
     senders = max(min(len(plan.old & plan.sizes.keys()), len(plan.racks)), 1)
     size = sum(lacking.values())
     pace = f", {duration_text(size / rate / senders)} or more at {size_text(rate)}/s for each broker" if rate else ""
-    voting, joining = members.voter_ids(plan.state), f"the command {'starts' if wishes.is_local else 'waits for'} them"
+    voting, joining = members.voter_ids(plan.state), f"the command {'starts' if options.is_local else 'waits for'} them"
     yield ""
-    yield f"  1. join          {f'the nodes get their files in {wishes.directory}; ' * bool(plan.nodes)}{joining}"
+    yield f"  1. join          {f'the nodes get their files in {options.directory}; ' * bool(plan.nodes)}{joining}"
     yield f"  2. replicas      {counted(len(plan.moves.targets), 'partition')} with {size_text(size)} move{pace}"
     yield "                   The old nodes delete what has moved: from here on, the way back is another hand-over."
     added, removed = len(plan.controllers.keys() - voting), len(plan.old & voting)
     yield f"  3. controllers   the quorum gains {counted(added, 'voter')}, and loses {removed}"
-    yield f"  4. leave         {'klamm ends by itself' if wishes.engine == KAFKA else 'you stop the old nodes'}"
+    yield f"  4. leave         {'klamm ends by itself' if options.engine == KAFKA else 'you stop the old nodes'}"
 
 
-def starting(plan: Plan, wishes: HandOverOptions) -> list[str]:
+def starting(plan: Plan, options: HandOverOptions) -> list[str]:
     """Return the lines that say how each node that has not joined yet is started."""
     present = {node.node_id for node in plan.state.nodes if not node.is_fenced and not node.is_silent}
     lines = []
     for node in (node for node in plan.nodes if node.node_id not in present):
-        if wishes.is_local:
+        if options.is_local:
             lines.append(
                 f"  starting node {node.node_id}; its settings, log and process id are in {node.config.parent}"
             )
         else:
-            commands = new_nodes.commands(node, wishes, plan.state.cluster_id)
+            commands = new_nodes.commands(node, options, plan.state.cluster_id)
             lines += [f"  start node {node.node_id}, on its machine:", *(f"    {command}" for command in commands)]
     return lines
 
 
-def after_joining(plan: Plan, wishes: HandOverOptions, servers: str) -> list[str]:
+def after_joining(plan: Plan, options: HandOverOptions, servers: str) -> list[str]:
     """Return the lines printed after the `join` step: the new bootstrap servers, and how to abort."""
     lines = [f"  give clients bootstrap.servers={servers}; it works from now on"]
     if not features.leaving_ids(plan.defaults):
-        undo = f"`klamm cluster hand-over --to {KLAMM if wishes.engine == KAFKA else KAFKA}`"
+        undo = f"`klamm cluster hand-over --to {KLAMM if options.engine == KAFKA else KAFKA}`"
         if cordons.are_supported(plan.levels) and plan.own_cordons == plan.racks.keys():
             lines.append(f"  the new brokers get no partitions yet; to give up, stop the new nodes and run {undo}")
         else:
@@ -81,14 +81,16 @@ def addresses(plan: Plan) -> str:
     return ",".join(node.address for node in plan.state.nodes if BROKER in node.roles)
 
 
-def ending(plan: Plan, wishes: HandOverOptions, servers: str) -> list[str]:
+def ending(plan: Plan, options: HandOverOptions, servers: str) -> list[str]:
     """Return the final summary. `servers` has the addresses of the new brokers."""
-    engine = ENGINE_NAMES[wishes.engine]
+    engine = ENGINE_NAMES[options.engine]
     lines = [f"{engine} has the whole cluster. Clients need bootstrap.servers={servers}"]
-    if wishes.is_local and plan.nodes:
-        lines.append("Its nodes keep running. Do not delete their folder, which has the data: " + str(wishes.directory))
+    if options.is_local and plan.nodes:
+        lines.append(
+            "Its nodes keep running. Do not delete their folder, which has the data: " + str(options.directory)
+        )
     if any(partition.topic == _SCHEMAS for partition in plan.state.partitions):
-        lines.append(_registry(wishes, servers))
+        lines.append(_registry(options, servers))
     if plan.old and not features.is_unregistering_controllers_supported(plan.levels[features.METADATA_VERSION]):
         lines.append(
             "The old controllers stay registered, which does no harm. At metadata.version 4.4-IV2, `kafka-cluster "
@@ -97,8 +99,8 @@ def ending(plan: Plan, wishes: HandOverOptions, servers: str) -> list[str]:
     return lines
 
 
-def _registry(wishes: HandOverOptions, servers: str) -> str:
-    if wishes.engine != KAFKA:
+def _registry(options: HandOverOptions, servers: str) -> str:
+    if options.engine != KAFKA:
         return f"The topic {_SCHEMAS} is served by klamm's Schema Registry (--registry) or by another, never by both."
     return (
         f"klamm's Schema Registry has ended. The topic {_SCHEMAS} has the format of Confluent's registry: start that "

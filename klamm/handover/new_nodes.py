@@ -57,7 +57,7 @@ _REPLICA_COUNTS: Final = {
 """The settings that depend on the number of brokers, with Kafka's defaults."""
 
 
-def design(client: Client, state: ClusterState, old_ids: Collection[int], wishes: HandOverOptions) -> TargetCluster:
+def design(client: Client, state: ClusterState, old_ids: Collection[int], options: HandOverOptions) -> TargetCluster:
     """Plan the nodes that replace `old_ids`. The result has no nodes if an obstacle prevents planning them."""
     target = TargetCluster(state.cluster_id)
     old = [node for node in state.nodes if node.node_id in old_ids]
@@ -75,52 +75,52 @@ def design(client: Client, state: ClusterState, old_ids: Collection[int], wishes
     target.old_controllers = [
         address_text(*address) for text in state.quorum.addresses.values() if (address := parse_address(text))
     ]
-    models = inherited(described, state, wishes, target)
+    models = inherited(described, state, options, target)
     first = next(node for node in old if node.node_id in models)
     target.client_listener = _client_listener(first, models[first.node_id])
-    check_access(client, models[first.node_id], wishes, target)
+    check_access(client, models[first.node_id], options, target)
     voters = {voter.node_id for voter in state.quorum.voters}
     has_separate = any(node.node_id in voters and BROKER not in node.roles for node in old)
     if has_separate:
         target.note("clients cannot read the settings of separate controllers: all new nodes get those of the brokers")
     observers = [each.node_id for each in state.quorum.observers]
     first_id = max(*(node.node_id for node in state.nodes), *observers, 0) + 1
-    roles = _roles(len(models), len(voters), has_separate, first_id, wishes)
-    hosts = _hosts(first, len(roles), wishes)
+    roles = _roles(len(models), len(voters), has_separate, first_id, options)
+    hosts = _hosts(first, len(roles), options)
     _check_reach(hosts, target)
-    placed = _place(roles, hosts, list(models.values()), wishes, target)
-    _describe_replicas(placed, wishes, target)
+    placed = _place(roles, hosts, list(models.values()), options, target)
+    _describe_replicas(placed, options, target)
     try:
-        target.nodes = _nodes(placed, dict(zip(roles, hosts, strict=True)), wishes, target)
+        target.nodes = _nodes(placed, dict(zip(roles, hosts, strict=True)), options, target)
     except ValueError as error:
         target.refuse(str(error))
     return target
 
 
 def _nodes(
-    placed: Mapping[int, Settings], hosts: Mapping[int, str], wishes: HandOverOptions, target: TargetCluster
+    placed: Mapping[int, Settings], hosts: Mapping[int, str], options: HandOverOptions, target: TargetCluster
 ) -> list[NewNode]:
     """Apply overrides and bootstrap servers to the settings, validate them and return the nodes. Raises ValueError."""
-    for node_id in sorted({int(name.partition(":")[0]) for name in wishes.overrides if ":" in name} - placed.keys()):
+    for node_id in sorted({int(name.partition(":")[0]) for name in options.overrides if ":" in name} - placed.keys()):
         target.refuse(f"--override names node {node_id}, but the new nodes are {', '.join(map(str, placed))}")
-    registries = {host: itertools.count(wishes.registry_port or 0) for host in hosts.values()}
+    registries = {host: itertools.count(options.registry_port or 0) for host in hosts.values()}
     nodes = []
     for node_id, settings in placed.items():
-        settings.update(wishes.overrides_of(node_id))
+        settings.update(options.overrides_of(node_id))
         admit_nodes(settings)
         name_handlers(settings)
         port = (
-            next(registries[hosts[node_id]]) if wishes.registry_port and BROKER in settings["process.roles"] else None
+            next(registries[hosts[node_id]]) if options.registry_port and BROKER in settings["process.roles"] else None
         )
-        if port is not None and wishes.is_local and not (port <= PORT_MAX and is_free(DEFAULT_HOST, port)):
+        if port is not None and options.is_local and not (port <= PORT_MAX and is_free(DEFAULT_HOST, port)):
             target.refuse(f"port {port} is not free for the registry of node {node_id}: choose another --registry PORT")
-        nodes.append(node_of(node_id, settings, wishes, target.client_listener, port))
+        nodes.append(node_of(node_id, settings, options, target.client_listener, port))
     # Nodes join through the old controllers, and find the new ones after these have left.
     new = [address_text(*node.controller_listener[1:]) for node in nodes if node.controller_listener]
     for node_id, settings in placed.items():
         settings.setdefault(BOOTSTRAP, ",".join([*new, *target.old_controllers]))
         if not target.obstacles:
-            _validate(node_id, settings, wishes, target)
+            _validate(node_id, settings, options, target)
     check_quorum([node.settings for node in nodes if node.controller_listener], target)
     return nodes
 
@@ -135,20 +135,20 @@ def _client_listener(broker: NodeState, settings: Settings) -> str:
 
 
 def _roles(
-    brokers: int, controllers: int, has_separate: bool, first_id: int, wishes: HandOverOptions
+    brokers: int, controllers: int, has_separate: bool, first_id: int, options: HandOverOptions
 ) -> dict[int, list[str]]:
     """Return the roles of each new node by node id. `brokers` and `controllers` are the old cluster's counts."""
-    brokers = wishes.brokers or brokers
-    separate = controllers * has_separate if wishes.controllers is None else wishes.controllers
-    combined = 0 if separate else brokers if wishes.brokers else controllers
+    brokers = options.brokers or brokers
+    separate = controllers * has_separate if options.controllers is None else options.controllers
+    combined = 0 if separate else brokers if options.brokers else controllers
     roles = [[BROKER, CONTROLLER] if index < combined else [BROKER] for index in range(brokers)]
     return dict(enumerate(roles + [[CONTROLLER]] * separate, first_id))
 
 
-def _hosts(broker: NodeState, count: int, wishes: HandOverOptions) -> list[str]:
+def _hosts(broker: NodeState, count: int, options: HandOverOptions) -> list[str]:
     """Return a host for each new node. The default is this machine, under the old broker's host name if it is local."""
     host = broker.address.rpartition(":")[0].strip("[]")
-    hosts = wishes.hosts or [host if _is_here(host) else machine_name()]
+    hosts = options.hosts or [host if _is_here(host) else machine_name()]
     return list(itertools.islice(itertools.cycle(hosts), count))
 
 
@@ -171,12 +171,12 @@ def _place(
     roles: Mapping[int, list[str]],
     hosts: Sequence[str],
     models: Sequence[Settings],
-    wishes: HandOverOptions,
+    options: HandOverOptions,
     target: TargetCluster,
 ) -> dict[int, Settings]:
     """Return each new node's settings: a copy of an old broker's, with its own id, listeners and log directories."""
-    ports = {host: _ports(host, wishes, target) for host in hosts}
-    local = _ports(next((host for host in hosts if _is_here(host)), ""), wishes, target)
+    ports = {host: _ports(host, options, target) for host in hosts}
+    local = _ports(next((host for host in hosts if _is_here(host)), ""), options, target)
     ports |= {host: local for host in hosts if _is_here(host)}
     nodes = list(zip(roles, hosts, itertools.cycle(models), strict=False))
     # Allocate the client ports first, so that they are consecutive.
@@ -190,7 +190,7 @@ def _place(
         names += for_controllers if CONTROLLER in roles[node_id] else ()
         new = {name: Address(host, next(ports[host]) if index else first[node_id]) for index, name in enumerate(names)}
         # Keep loopback and wildcard bind addresses, unless --hosts needs the listener to be reachable from outside.
-        moved = names if not all(map(_is_here, hosts)) else [target.client_listener] if wishes.hosts else []
+        moved = names if not all(map(_is_here, hosts)) else [target.client_listener] if options.hosts else []
         bound = {
             name: Address(old[name].host, port)
             for name, (_, port) in new.items()
@@ -204,7 +204,7 @@ def _place(
             "node.id": str(node_id),
             LISTENERS: _listed(new | bound),
             ADVERTISED: _listed(advertised),
-            "log.dirs": ",".join(str(folder_of(wishes, node_id) / name) for name in folders),
+            "log.dirs": ",".join(str(folder_of(options, node_id) / name) for name in folders),
             **{name: text for name, text in model.items() if name not in PLACE},
         }
     return placed
@@ -214,33 +214,33 @@ def _listed(addresses: Mapping[str, Address]) -> str:
     return ",".join(f"{name}://{address_text(*address)}" for name, address in addresses.items())
 
 
-def _ports(host: str, wishes: HandOverOptions, target: TargetCluster) -> Iterator[int]:
+def _ports(host: str, options: HandOverOptions, target: TargetCluster) -> Iterator[int]:
     """Yield the ports for one machine.
 
     The search for free ports starts at a hash of the directory, so a dry run shows the same ports as the real run.
     """
     is_here = _is_here(host)
-    if wishes.is_local and not is_here:
+    if options.is_local and not is_here:
         target.refuse(f"--start starts nodes on this machine, and {host} is not one of its addresses")
-    if wishes.port is None and is_here:
-        start = _FREE_PORTS[zlib.crc32(bytes(wishes.directory)) % len(_FREE_PORTS)]
+    if options.port is None and is_here:
+        start = _FREE_PORTS[zlib.crc32(bytes(options.directory)) % len(_FREE_PORTS)]
         yield from (port for port in range(start, PORT_MAX) if is_free(host, port))
     is_checked = is_here
-    for port in itertools.count(wishes.port or DEFAULT_PORT):
+    for port in itertools.count(options.port or DEFAULT_PORT):
         if is_checked and not (port <= PORT_MAX and is_free(host, port)):
             is_checked = False  # report only the first occupied port
             target.refuse(f"port {port} of {host} is not free: choose another --port")
         yield min(port, PORT_MAX)
 
 
-def _describe_replicas(placed: Mapping[int, Settings], wishes: HandOverOptions, target: TargetCluster) -> None:
+def _describe_replicas(placed: Mapping[int, Settings], options: HandOverOptions, target: TargetCluster) -> None:
     """Fit the replication settings to the number of new brokers, and add a note about replication factors left at 1."""
     brokers = sum(BROKER in settings["process.roles"] for settings in placed.values())
     lowered, single = set(), set()
     for name, default in _REPLICA_COUNTS.items():
-        for settings in placed.values() if name not in wishes.overrides else ():
+        for settings in placed.values() if name not in options.overrides else ():
             count = int(settings.get(name, default))
-            if (factor := wishes.replication_factor) is not None:
+            if (factor := options.replication_factor) is not None:
                 settings[name] = str(factor if name.endswith("factor") else min(max(count, default), factor))
             elif count > brokers:
                 settings[name] = str(brokers)
@@ -256,7 +256,7 @@ def _describe_replicas(placed: Mapping[int, Settings], wishes: HandOverOptions, 
         )
 
 
-def _validate(node_id: int, settings: Settings, wishes: HandOverOptions, target: TargetCluster) -> None:
+def _validate(node_id: int, settings: Settings, options: HandOverOptions, target: TargetCluster) -> None:
     """Add an obstacle if the node would not start with these settings.
 
     klamm's validation matches Kafka's, except that plugin classes and their settings are only allowed for Kafka nodes.
@@ -266,8 +266,8 @@ def _validate(node_id: int, settings: Settings, wishes: HandOverOptions, target:
         BrokerConfig.load(overrides=checked)
     except ConfigError as error:
         is_plugin = isinstance(error, UnsupportedSettingError) or (
-            isinstance(error, UnknownConfigError) and error.name in wishes.old_settings
+            isinstance(error, UnknownConfigError) and error.name in options.old_settings
         )
-        if not (is_plugin and wishes.engine == KAFKA):
+        if not (is_plugin and options.engine == KAFKA):
             cause = str(error).replace(" (command line)", "")
             target.refuse(f"node {node_id} would not start: {cause}. --override changes a setting")

@@ -30,18 +30,18 @@ _TIMEOUT_S: Final = 5.0
 
 
 def hidden_values(
-    names: Sequence[str], shown: Mapping[str, str], wishes: HandOverOptions, design: TargetCluster
+    names: Sequence[str], shown: Mapping[str, str], options: HandOverOptions, target: TargetCluster
 ) -> dict[str, str]:
     """Return the values of the hidden settings `names`, and add an obstacle if one cannot be found.
 
     `shown` has the broker's other settings.
     """
     log_dirs = split_list(shown.get("log.dirs", ""))
-    known = earlier_settings(log_dirs[0], design.cluster_id) if log_dirs else {}
-    known |= {**wishes.old_settings, **wishes.overrides}
+    known = earlier_settings(log_dirs[0], target.cluster_id) if log_dirs else {}
+    known |= {**options.old_settings, **options.overrides}
     is_by_secret = _LOGIN in names and _LOGIN not in known and _protocol(shown, CONTROLLER) == "SASL_PLAINTEXT"
-    if is_by_secret and (secret := _accepted_secret(wishes, design)):
-        known = _of_preset(shown, SUPER_USERS in names and SUPER_USERS not in known, design) | known
+    if is_by_secret and (secret := _accepted_secret(options, target)):
+        known = _of_preset(shown, SUPER_USERS in names and SUPER_USERS not in known, target) | known
         known |= only_for_nodes([INTERNAL, CONTROLLER], secret, {})
     if missing := [name for name in names if name not in known]:
         remedy = "name the file of an old node with --old-config, or use --override KEY=VALUE"
@@ -50,14 +50,14 @@ def hidden_values(
                 f". After `klamm start --secure`, name its folder with --secure-dir instead; after `--brokers` with "
                 f"ACLs, start klamm and this command with the same {VARIABLE}"
             )
-        design.refuse(f"brokers do not show the value of {', '.join(missing)}: {remedy}")
+        target.refuse(f"brokers do not show the value of {', '.join(missing)}: {remedy}")
     return {name: known[name] for name in names if name in known}
 
 
-def _accepted_secret(wishes: HandOverOptions, design: TargetCluster) -> str:
+def _accepted_secret(options: HandOverOptions, target: TargetCluster) -> str:
     """Return a locally known password of the user `klamm-node` that an old controller accepts, or ""."""
-    for secret in filter(None, (wishes.node_secret, *map(stored_secret, wishes.secure_dirs))):
-        for address in design.old_controllers:
+    for secret in filter(None, (options.node_secret, *map(stored_secret, options.secure_dirs))):
+        for address in target.old_controllers:
             try:
                 with WireClient(address, _TIMEOUT_S, "klamm") as controller:
                     controller.authenticate(node_login(secret))
@@ -69,7 +69,7 @@ def _accepted_secret(wishes: HandOverOptions, design: TargetCluster) -> str:
     return ""
 
 
-def _of_preset(shown: Mapping[str, str], needs_super_users: bool, design: TargetCluster) -> dict[str, str]:
+def _of_preset(shown: Mapping[str, str], needs_super_users: bool, target: TargetCluster) -> dict[str, str]:
     """Reconstruct the hidden settings of `klamm start --secure`. Returns {} if the listeners do not match a preset."""
     if shown.get("inter.broker.listener.name") != INTERNAL:
         return {}
@@ -77,12 +77,12 @@ def _of_preset(shown: Mapping[str, str], needs_super_users: bool, design: Target
     has_login = protocol.startswith("SASL_") and mechanism in MECHANISMS.values()
     user = f"User:{USER}" if has_login or shown.get("ssl.client.auth", "").lower() == "required" else ANONYMOUS
     if needs_super_users or mechanism == "PLAIN":
-        design.note(
+        target.note(
             f"the users are those of --secure, with {user} as the super user: if klamm was started with another "
             f"{SUPER_USERS} or login module, repeat that with --override"
         )
     if mechanism == "OAUTHBEARER":
-        design.note("the address for tokens ends with klamm: clients need another issuer for the same keys afterwards")
+        target.note("the address for tokens ends with klamm: clients need another issuer for the same keys afterwards")
     return {SUPER_USERS: user, **(login_settings(protocol, mechanism) if has_login else {})}
 
 
@@ -103,21 +103,21 @@ def name_handlers(settings: dict[str, str]) -> None:
                 settings[each.forms(SERVER_HANDLER)[0]] = handler
 
 
-def check_access(client: Client, settings: Mapping[str, str], wishes: HandOverOptions, design: TargetCluster) -> None:
+def check_access(client: Client, settings: Mapping[str, str], options: HandOverOptions, target: TargetCluster) -> None:
     """Add an obstacle if the old nodes, which have these settings, would not let a new node join."""
     name = split_list(settings[CONTROLLER_NAMES].upper())[0]
     own = addresses_in(settings.get(LISTENERS, "")).get(name)
     is_added = own is not None and not own.port
-    if (is_added or not wishes.hosts) and not any(map(_listens, design.old_controllers)):
-        where = ", ".join(design.old_controllers) or "any address"
-        design.refuse(
+    if (is_added or not options.hosts) and not any(map(_listens, target.old_controllers)):
+        where = ", ".join(target.old_controllers) or "any address"
+        target.refuse(
             f"this machine reaches no controller at {where}: start the old nodes with a controller listener that it "
             f"can reach in `listeners`, such as {name}://127.0.0.1:9093"
             + (". klamm opens none by itself beside a listener with TLS or SASL" if is_added else "")
         )
     between = settings.get("inter.broker.listener.name") or settings.get("security.inter.broker.protocol", PLAINTEXT)
     is_anonymous = PLAINTEXT in (_protocol(settings, name), _protocol(settings, between.upper()))
-    if design.obstacles or not settings.get(CLASS_NAME) or not is_anonymous or ANONYMOUS in _super_users(settings):
+    if target.obstacles or not settings.get(CLASS_NAME) or not is_anonymous or ANONYMOUS in _super_users(settings):
         return
     acls = client.run(list_acls([Acl("CLUSTER")]))
     is_allowed = any(
@@ -125,18 +125,18 @@ def check_access(client: Client, settings: Mapping[str, str], wishes: HandOverOp
         if acl.permission == "ALLOW"
     )  # fmt: skip
     if not is_allowed and (acls or not is_open_by_default(settings)):
-        design.refuse(
+        target.refuse(
             f"nodes are {ANONYMOUS} on a PLAINTEXT listener, and the ACLs would refuse them: start the old nodes with "
             f"that user in {SUPER_USERS}, or with TLS or SASL between nodes"
         )
 
 
-def check_quorum(controllers: Sequence[Mapping[str, str]], design: TargetCluster) -> None:
+def check_quorum(controllers: Sequence[Mapping[str, str]], target: TargetCluster) -> None:
     """Add an obstacle if the new controllers would not be super users to each other.
 
     Controllers serve only super users until they have loaded the ACLs, and they must elect a leader before they can.
     """
-    for settings in controllers if len(controllers) > 1 and not design.obstacles else ():
+    for settings in controllers if len(controllers) > 1 and not target.obstacles else ():
         if not settings.get(CLASS_NAME):
             continue
         name, users = split_list(settings[CONTROLLER_NAMES].upper())[0], _super_users(settings)
@@ -147,11 +147,11 @@ def check_quorum(controllers: Sequence[Mapping[str, str]], design: TargetCluster
         elif match := re.search(r'\busername\s*=\s*"([^"]+)"', settings.get(login, "")):
             user = f"User:{match[1]}"
         else:
-            design.note(f"the users of the new controllers must be in {SUPER_USERS}, or they cannot start again")
+            target.note(f"the users of the new controllers must be in {SUPER_USERS}, or they cannot start again")
             continue
         if user not in users:
             also = ", which exempts anonymous clients from ACLs too" if user == ANONYMOUS else ""
-            design.refuse(
+            target.refuse(
                 f"the new controllers could not elect a leader after a restart, as they are {user} to each other: add "
                 f"that to {SUPER_USERS} with --override{also}, or use --controllers 1"
             )

@@ -50,8 +50,8 @@ _STATIC_SOURCE: Final = 4
 def inherited(
     described: Mapping[int, Sequence[configs.Setting]],
     state: ClusterState,
-    wishes: HandOverOptions,
-    design: TargetCluster,
+    options: HandOverOptions,
+    target: TargetCluster,
 ) -> dict[int, Settings]:
     """Return the settings that a new node inherits from each old broker, by broker id.
 
@@ -62,27 +62,27 @@ def inherited(
     actual = {name: str(counts[topic]) for topic, name in INTERNAL_TOPICS.items() if topic in counts}
     result = {}
     for node_id, entries in described.items():
-        own = _own(node_id, entries, wishes, design)
+        own = _own(node_id, entries, options, target)
         # Keep the settings that klamm refuses to start with: they configure security plugins of a Kafka node.
         needed = {each.name for each in refusals({name: text or "" for name, text in own.items()})}
-        own = {name: text for name, text in own.items() if name in needed or _is_wanted(name, text, wishes, design)}
+        own = {name: text for name, text in own.items() if name in needed or _is_wanted(name, text, options, target)}
         shown = {name: text for name, text in own.items() if text is not None}
-        settings = shown | hidden_values(sorted(own.keys() - shown.keys()), shown, wishes, design) | actual
+        settings = shown | hidden_values(sorted(own.keys() - shown.keys()), shown, options, target) | actual
         if settings.get(CLASS_NAME) in ACL_AUTHORIZERS:
             settings[CLASS_NAME] = STANDARD_AUTHORIZER
-        result[node_id] = dict(sorted(_with_absolute_paths(settings, wishes, design).items()))
-    _compare(result, wishes, design)
+        result[node_id] = dict(sorted(_with_absolute_paths(settings, options, target).items()))
+    _compare(result, options, target)
     first = next(iter(result.values()))
-    for sentence in no_effect.warnings(first) if wishes.engine == KLAMM else ():
-        design.note(f"in klamm, {sentence}")
-    if wishes.engine == KAFKA and wishes.overrides.get(_DELAY, first.get(_DELAY)) == "0":
-        design.note(f"groups still start without Kafka's delay of 3 s ({_DELAY}=0), as in the test profile")
-        design.note("Kafka has no klamm.lenient: clients must retry their first request for a new topic or group")
+    for sentence in no_effect.warnings(first) if options.engine == KLAMM else ():
+        target.note(f"in klamm, {sentence}")
+    if options.engine == KAFKA and options.overrides.get(_DELAY, first.get(_DELAY)) == "0":
+        target.note(f"groups still start without Kafka's delay of 3 s ({_DELAY}=0), as in the test profile")
+        target.note("Kafka has no klamm.lenient: clients must retry their first request for a new topic or group")
     return result
 
 
 def _own(
-    node_id: int, entries: Sequence[configs.Setting], wishes: HandOverOptions, design: TargetCluster
+    node_id: int, entries: Sequence[configs.Setting], options: HandOverOptions, target: TargetCluster
 ) -> dict[str, str | None]:
     """Return a broker's static and per-broker dynamic configs, with None for hidden values.
 
@@ -95,12 +95,12 @@ def _own(
         if configs.BROKER_SOURCE in layers:
             own[entry.name] = layers[configs.BROKER_SOURCE]
             if layers.get(configs.BROKER_DEFAULT_SOURCE, own[entry.name]) != own[entry.name]:
-                design.refuse(
+                target.refuse(
                     f"broker {node_id} has its own dynamic {entry.name}, and the dynamic default of all brokers would "
                     "override it on a new node: delete one of the two with kafka-configs"
                 )
-            elif entry.is_sensitive and entry.name not in wishes.overrides:
-                design.refuse(
+            elif entry.is_sensitive and entry.name not in options.overrides:
+                target.refuse(
                     f"{entry.name} of broker {node_id} is a dynamic secret: use --override {entry.name}=VALUE"
                 )
         elif _STATIC_SOURCE in layers:
@@ -112,7 +112,7 @@ def _own(
     return own
 
 
-def _is_wanted(name: str, text: str | None, wishes: HandOverOptions, design: TargetCluster) -> bool:
+def _is_wanted(name: str, text: str | None, options: HandOverOptions, target: TargetCluster) -> bool:
     """Return whether the new nodes inherit this setting. If not, add a note with the reason."""
     if name in PLACE:
         return True
@@ -120,17 +120,17 @@ def _is_wanted(name: str, text: str | None, wishes: HandOverOptions, design: Tar
     if name in definitions(BROKER_QUOTA):
         reason = "it can only be set dynamically"
     elif key is None and third_party.warning_for(name) != "":
-        if wishes.engine == KLAMM or name not in wishes.old_settings:
+        if options.engine == KLAMM or name not in options.old_settings:
             reason = f"it is not a setting of Kafka {KAFKA_RELEASE}"
-    elif wishes.engine == KAFKA and (since := first_release(name, text)) is not None:
-        if wishes.release is None:
-            design.note(f"{name} needs Kafka {since} or later; --kafka-release names the release of the new nodes")
-        elif numbers_of(wishes.release) < numbers_of(since):
+    elif options.engine == KAFKA and (since := first_release(name, text)) is not None:
+        if options.release is None:
+            target.note(f"{name} needs Kafka {since} or later; --kafka-release names the release of the new nodes")
+        elif numbers_of(options.release) < numbers_of(since):
             reason = f"it needs Kafka {since} or later"
-    if not reason and wishes.engine == KAFKA and name != CLASS_NAME and _names_plugin(name, text or ""):
+    if not reason and options.engine == KAFKA and name != CLASS_NAME and _names_plugin(name, text or ""):
         reason = f"Kafka does not start without the class {text}; if it has the class, use --override"
-    if reason and name not in wishes.overrides:
-        design.note(f"{name} stays behind: {reason}")
+    if reason and name not in options.overrides:
+        target.note(f"{name} stays behind: {reason}")
     return not reason
 
 
@@ -139,7 +139,7 @@ def _names_plugin(name: str, text: str) -> bool:
     return is_class and any(not each.startswith(("org.apache.kafka.", "kafka.")) for each in split_list(text))
 
 
-def _with_absolute_paths(settings: Settings, wishes: HandOverOptions, design: TargetCluster) -> Settings:
+def _with_absolute_paths(settings: Settings, options: HandOverOptions, target: TargetCluster) -> Settings:
     """Make key store and JAAS paths absolute, and check that the files exist if the new nodes run on this machine."""
     result = dict(settings)
     for name, path in settings.items():
@@ -147,28 +147,28 @@ def _with_absolute_paths(settings: Settings, wishes: HandOverOptions, design: Ta
             not name.endswith(("store.location", JAAS_FILE))
             or not path
             or path.startswith("file:")
-            or name in wishes.overrides
+            or name in options.overrides
         ):
             continue
         result[name] = os.path.abspath(path)
-        if wishes.hosts and not wishes.is_local:
-            design.note(
+        if options.hosts and not options.is_local:
+            target.note(
                 f"each new node needs the file {result[name]} ({name}); certificates must be valid for its host"
             )
         elif not os.path.isfile(path):
-            design.refuse(f"{name} is {path}, and there is no such file here: use --override {name}=FILE")
+            target.refuse(f"{name} is {path}, and there is no such file here: use --override {name}=FILE")
     return result
 
 
-def _compare(settings: Mapping[int, Settings], wishes: HandOverOptions, design: TargetCluster) -> None:
+def _compare(settings: Mapping[int, Settings], options: HandOverOptions, target: TargetCluster) -> None:
     """Add a note or an obstacle for each setting that differs between the old brokers."""
-    for name in sorted({name for each in settings.values() for name in each} - PLACE - wishes.overrides.keys()):
+    for name in sorted({name for each in settings.values() for name in each} - PLACE - options.overrides.keys()):
         values = {node_id: each.get(name, "the default") for node_id, each in settings.items()}
         if len(set(values.values())) > 1:
             listed = ", ".join(f"{text} on {node_id}" for node_id, text in values.items())
             key = prefixed_key(name)
             start = f"{name} differs between the brokers" + ("" if key is None or key.is_sensitive else f" ({listed})")
             if _MUST_AGREE.fullmatch(name):
-                design.refuse(f"{start}: choose one value with --override {name}=VALUE")
+                target.refuse(f"{start}: choose one value with --override {name}=VALUE")
             else:
-                design.note(f"{start}: the new brokers get the values in the same order")
+                target.note(f"{start}: the new brokers get the values in the same order")

@@ -45,7 +45,7 @@ class Plan:
     levels: Mapping[str, int]
     defaults: Mapping[str, str | None]
     """The cluster-wide dynamic broker configs."""
-    design: TargetCluster
+    target: TargetCluster
     """Holds the whole plan's notes and obstacles. It only has nodes if their files have not been written yet."""
     old: set[int] = field(default_factory=set)
     unknown: set[int] = field(default_factory=set)
@@ -77,7 +77,7 @@ class Plan:
         return self.racks.keys() & (written | features.leaving_ids(self.defaults))
 
 
-def make_plan(client: Client, wishes: HandOverOptions) -> Plan:
+def make_plan(client: Client, options: HandOverOptions) -> Plan:
     """Inspect the cluster and decide which nodes leave, which stay and which partitions move.
 
     Raises KafkaError, or ValueError or OSError if the hand-over directory is unusable.
@@ -88,13 +88,13 @@ def make_plan(client: Client, wishes: HandOverOptions) -> Plan:
     plan = Plan(state, software, levels, defaults, TargetCluster(state.cluster_id))
     if plan.strangers:
         return plan
-    plan.nodes = new_nodes.read(wishes, state.cluster_id)
+    plan.nodes = new_nodes.read(options, state.cluster_id)
     written, present = {node.node_id for node in plan.nodes}, {node.node_id for node in state.nodes}
     if written and written.isdisjoint(present) and min(written) < max(present):
         raise ValueError(
-            f"{wishes.directory} is from an earlier hand-over, whose nodes have left: choose another --dir"
+            f"{options.directory} is from an earlier hand-over, whose nodes have left: choose another --dir"
         )
-    staying = written | {node_id for node_id, one in software.items() if one.engine == wishes.engine}
+    staying = written | {node_id for node_id, one in software.items() if one.engine == options.engine}
     marked = features.leaving_ids(defaults)
     if not marked.isdisjoint(staying):  # marked by a hand-over in the other direction, which this one undoes
         marked = set()
@@ -106,8 +106,8 @@ def make_plan(client: Client, wishes: HandOverOptions) -> Plan:
     if not plan.old or plan.unknown:
         return plan
     if not staying:
-        plan.design = new_nodes.design(client, state, plan.old, wishes)
-        plan.nodes = plan.design.nodes
+        plan.target = new_nodes.design(client, state, plan.old, options)
+        plan.nodes = plan.target.nodes
     for node in plan.nodes:
         if BROKER in node.roles:
             plan.racks[node.node_id] = node.settings.get("broker.rack")
@@ -115,10 +115,10 @@ def make_plan(client: Client, wishes: HandOverOptions) -> Plan:
             plan.controllers[node.node_id] = node.controller_listener
     if others := staying - written:
         client.run(_add_members(plan, others))
-        plan.design.note(f"the cluster has {nodes_text(others, software)} already, so no further nodes are made")
+        plan.target.note(f"the cluster has {nodes_text(others, software)} already, so no further nodes are made")
     plan.sizes = client.run(replica_sizes(state))
     if plan.racks:
-        plan.moves = client.run(next_moves(state, plan.racks, wishes.replication_factor))
+        plan.moves = client.run(next_moves(state, plan.racks, options.replication_factor))
     return plan
 
 

@@ -41,7 +41,7 @@ _PREVIEWS: Final = {features.SHARE_VERSION: 1}
 _NAMES_MAX: Final = 3
 
 
-def before_start(client: Client, plan: Plan, wishes: HandOverOptions, *, is_throttled: bool) -> list[str]:
+def before_start(client: Client, plan: Plan, options: HandOverOptions, *, is_throttled: bool) -> list[str]:
     """Return the obstacles that can be detected before the new nodes run. Raises KafkaError."""
     if plan.strangers:
         return [
@@ -57,48 +57,48 @@ def before_start(client: Client, plan: Plan, wishes: HandOverOptions, *, is_thro
     of_topics = {name: {row.name: row.value or "" for row in rows} for name, rows in settings.items()}
     of_old = {node_id: client.run(settings_of(node_id)) for node_id in plan.old & plan.sizes.keys()}
     obstacles = [
-        *_feature_levels(plan, wishes),
+        *_feature_levels(plan, options),
         *_old_nodes(plan, of_old, {node_id: client.versions(node_id) for node_id in of_old}),
         *client.run(_hidden_topics(plan)),
-        *_replicas(plan, wishes, of_topics),
-        *_local_disks(plan, wishes),
-        *(local_nodes.missing_programs(wishes) if wishes.is_local and plan.nodes else ()),
+        *_replicas(plan, options, of_topics),
+        *_local_disks(plan, options),
+        *(local_nodes.missing_programs(options) if options.is_local and plan.nodes else ()),
     ]
     if not plan.is_resumed and throttle.MARK not in plan.defaults:
         obstacles += client.run(_others_work(plan, of_old, is_throttled))
     return obstacles
 
 
-def _feature_levels(plan: Plan, wishes: HandOverOptions) -> Iterator[str]:
+def _feature_levels(plan: Plan, options: HandOverOptions) -> Iterator[str]:
     level = plan.levels.get(features.METADATA_VERSION, 0)
     if not plan.levels.get(features.KRAFT_VERSION) and not plan.old.isdisjoint(members.voter_ids(plan.state)):
         yield (
             "the voters are static (controller.quorum.voters), so no controller can join: run `kafka-features upgrade "
             "--feature kraft.version=1` first, or give `klamm start` that --feature"
         )
-    if wishes.engine == KLAMM:
+    if options.engine == KLAMM:
         if reason := features.unsupported_level(plan.levels) or features.reason_not_writable(level):
             yield f"klamm cannot take this cluster over: {reason}"
         return
-    if wishes.release is None:
+    if options.release is None:
         return
     try:
-        highest = features.default_levels(features.metadata_version_of(wishes.release))
+        highest = features.default_levels(features.metadata_version_of(options.release))
     except ValueError:
         return  # a release newer than klamm knows, which supports all known levels
     if highest[features.METADATA_VERSION] < features.metadata_version_of(_FIRST_RELEASE):
-        yield f"a hand-over needs Kafka {_FIRST_RELEASE} or newer, not {wishes.release}"
+        yield f"a hand-over needs Kafka {_FIRST_RELEASE} or newer, not {options.release}"
     elif level > highest[features.METADATA_VERSION]:
         yield (
             f"metadata.version is {features.level_name(level)}, which cannot be lowered to that of Kafka "
-            f"{wishes.release}: use Kafka {members.release_of(level)} or newer. A cluster for an older release begins "
+            f"{options.release}: use Kafka {members.release_of(level)} or newer. A cluster for an older release begins "
             "with `klamm start --release-version`"
         )
     else:
         for name, used in plan.levels.items():
             limit = max(highest.get(name, 0), _PREVIEWS.get(name, 0))
             if used > limit and name != features.KRAFT_VERSION:
-                yield f"{name} is {used}, and Kafka {wishes.release} supports up to {limit}: use a newer release"
+                yield f"{name} is {used}, and Kafka {options.release} supports up to {limit}: use a newer release"
 
 
 def _old_nodes(
@@ -128,14 +128,14 @@ def _hidden_topics(plan: Plan) -> Operation[list[str]]:
     return []
 
 
-def _replicas(plan: Plan, wishes: HandOverOptions, settings: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
+def _replicas(plan: Plan, options: HandOverOptions, settings: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
     if not plan.staying:
         return  # `new_nodes.design` has already reported the cause
     if not plan.controllers or not plan.racks:
         role = "broker" if plan.controllers else "controller"
         yield f"there is no {role} among the new {nodes_text(plan.staying)}: start one, with process.roles={role}"
         return
-    brokers, factor = len(plan.racks), wishes.replication_factor
+    brokers, factor = len(plan.racks), options.replication_factor
     if factor is not None and factor > brokers:
         yield f"--replication-factor {factor} needs as many new brokers, not {brokers}: use --brokers {factor}"
     fewer = {key[0]: len(ids) for key, ids in plan.moves.targets.items() if len(ids) < len(plan.moves.assigned[key])}
@@ -146,11 +146,11 @@ def _replicas(plan: Plan, wishes: HandOverOptions, settings: Mapping[str, Mappin
         )
     if strict := [name for name, count in fewer.items() if int(settings.get(name, {}).get(_MIN_IN_SYNC) or 1) > count]:
         yield f"{_some(strict)} would have fewer replicas than {_MIN_IN_SYNC}: lower that setting with kafka-configs"
-    if wishes.engine == KLAMM and (tiered := [name for name, each in settings.items() if is_true(each.get(_TIERED))]):
+    if options.engine == KLAMM and (tiered := [name for name, each in settings.items() if is_true(each.get(_TIERED))]):
         yield f"klamm has no tiered storage, and could not read the older records of {_some(tiered)}"
 
 
-def _local_disks(plan: Plan, wishes: HandOverOptions) -> Iterator[str]:
+def _local_disks(plan: Plan, options: HandOverOptions) -> Iterator[str]:
     """Yield an obstacle for each local disk that is too small for the new nodes.
 
     The old nodes delete a partition only after it has moved, so the space that they use is not counted as free.
@@ -160,7 +160,7 @@ def _local_disks(plan: Plan, wishes: HandOverOptions) -> Iterator[str]:
         if (
             node.log_dirs
             and node.address
-            and (wishes.is_local or is_free(node.address.rpartition(":")[0].strip("[]"), 0))
+            and (options.is_local or is_free(node.address.rpartition(":")[0].strip("[]"), 0))
         ):
             path = str(next(each for each in (node.log_dirs[0], *node.log_dirs[0].parents) if each.exists()))
             disks.setdefault(os.stat(path).st_dev, (path, []))[1].append(node.node_id)

@@ -73,16 +73,16 @@ class HandOver:
         self,
         connect: Callable[[Sequence[str]], Client],
         servers: Sequence[str],
-        wishes: HandOverOptions,
+        options: HandOverOptions,
         clock: BlockingClock,
         on_waiting: Callable[[Waiting], None],
         *,
         rate: int,
         timeout_s: float,
     ) -> None:
-        self._connect, self._wishes, self._clock, self._on_waiting = connect, wishes, clock, on_waiting
+        self._connect, self._options, self._clock, self._on_waiting = connect, options, clock, on_waiting
         self._rate, self._timeout_s = rate, timeout_s
-        self._nodes = new_nodes.read(wishes, None)
+        self._nodes = new_nodes.read(options, None)
         self._servers = [*servers, *(node.address for node in self._nodes if node.address)]
         self._client: Client | None = None
         self._throttled: set[str] = set()
@@ -111,13 +111,13 @@ class HandOver:
 
         def attempt() -> list[str]:
             try:
-                plan = self.plan = make_plan(self.client, self._wishes)
+                plan = self.plan = make_plan(self.client, self._options)
                 if plan.unknown and plan.is_resumed and not is_dry:
                     raise Waiting(f"no response from {nodes_text(plan.unknown)}", nodes=sorted(plan.unknown))
-                checked = preflight.before_start(self.client, plan, self._wishes, is_throttled=bool(self._rate))
-                return [*checked, *plan.design.obstacles]
+                checked = preflight.before_start(self.client, plan, self._options, is_throttled=bool(self._rate))
+                return [*checked, *plan.target.obstacles]
             except KafkaError:
-                if self._wishes.is_local and not is_dry:  # the quorum may need these nodes
+                if self._options.is_local and not is_dry:  # the quorum may need these nodes
                     self._start_nodes([node for node in self._nodes if new_nodes.failure(node)])
                 raise
 
@@ -136,7 +136,7 @@ class HandOver:
     def _join(self) -> None:
         if self._is_reversible:
             self._until(lambda: self.client.run(cordons.mark_joining(node.node_id for node in self.plan.nodes)))
-        if self._wishes.is_local:
+        if self._options.is_local:
             self._start_nodes(self.plan.nodes)
         state = self._repeat(self._admit_members)
         self.addresses = [node.address for node in state.nodes if node.node_id in self.plan.racks]
@@ -177,13 +177,13 @@ class HandOver:
 
     def _check_members(self, state: ClusterState) -> list[str]:
         self._await_members(state)
-        targets = self.client.run(next_moves(state, self.plan.racks, self._wishes.replication_factor)).targets
+        targets = self.client.run(next_moves(state, self.plan.racks, self._options.replication_factor)).targets
         lacking = bytes_to_copy(targets, self.client.run(replica_sizes(state)))
         return self.client.run(preflight.after_joining(self.plan, state, lacking))
 
     def _start_nodes(self, nodes: Sequence[new_nodes.NewNode]) -> None:
         for node in nodes:
-            new_nodes.ensure_running(node, self._wishes, folder.cluster_of(self._wishes))
+            new_nodes.ensure_running(node, self._options, folder.cluster_of(self._options))
 
     # -- replicas
 
@@ -218,7 +218,7 @@ class HandOver:
         """Start the next batch of reassignments. Raises Waiting while an old node has a replica."""
         if not (left := partitions_on(state, self.plan.old)):
             return
-        factor = self._wishes.replication_factor
+        factor = self._options.replication_factor
         _, targets, moving = self.client.run(next_moves(state, self.plan.racks, factor))
         # Stale metadata may not show that a partition has arrived. Keep its target, so that it is not moved again.
         targets = self._targets = {
@@ -247,7 +247,7 @@ class HandOver:
         for a leaderless partition, so if an old node with the only replica died, the transaction would stay open there
         forever.
         """
-        early = [key for key in left if (key[0] == TRANSACTION_STATE_TOPIC) != (self._wishes.engine == KAFKA)]
+        early = [key for key in left if (key[0] == TRANSACTION_STATE_TOPIC) != (self._options.engine == KAFKA)]
         return early if any(key in self.plan.moves.targets for key in early) else left
 
     def _progress(self, partitions: int, size: int) -> Waiting:
@@ -307,7 +307,7 @@ class HandOver:
             for node_id in sorted(self.plan.old):
                 self._until(partial(self._unregister_controller, node_id))
         if self.plan.nodes:
-            new_nodes.forget_old_controllers(self.plan.nodes, self._wishes)
+            new_nodes.forget_old_controllers(self.plan.nodes, self._options)
         self._until(lambda: self._mark(()))
 
     def _unregister_controller(self, node_id: int) -> None:
@@ -329,7 +329,7 @@ class HandOver:
         running = self._running(state)
         registered = {node.node_id for node in state.nodes if node.node_id in old and BROKER in node.roles}
         # klamm exits when it is unregistered. Kafka must stop first, or its controlled shutdown would never finish.
-        ends_itself = self._wishes.engine == KAFKA
+        ends_itself = self._options.engine == KAFKA
         for node_id in (registered - running - serving) | (serving if ends_itself else set()):
             self.client.run(membership.unregister_broker(node_id))
         left = running | registered
@@ -357,7 +357,7 @@ class HandOver:
         """Retry `attempt` like `_until`, passing it a fresh cluster state each time."""
 
         def with_state() -> R:
-            for node in self.plan.nodes if self._wishes.is_local else ():
+            for node in self.plan.nodes if self._options.is_local else ():
                 if cause := new_nodes.failure(node):
                     raise Stopped(f"node {node.node_id} has ended: {cause}")
             self.client.metadata()  # a node can come back at another address

@@ -37,9 +37,9 @@ def klamm_plays_kafka(tmp_path, monkeypatch):
     monkeypatch.setattr(
         new_nodes,
         "ensure_running",
-        lambda node, wishes, cluster_id: start(node, dataclasses.replace(wishes, engine="klamm"), cluster_id),
+        lambda node, options, cluster_id: start(node, dataclasses.replace(options, engine="klamm"), cluster_id),
     )
-    monkeypatch.setattr(local_nodes, "missing_programs", lambda wishes: [])
+    monkeypatch.setattr(local_nodes, "missing_programs", lambda options: [])
     monkeypatch.setattr(steps, "_GONE_S", 1.0)
     monkeypatch.chdir(tmp_path)
     yield
@@ -213,7 +213,7 @@ def test_new_brokers_that_would_lose_records_get_none(klamm, monkeypatch):
         changes = [("log.retention.ms", "1000")]
         run_on(old, configs.alter_configs(configs.BROKER, "2", changes))
         wait_until(lambda: run_on(old, preflight.settings_of(2))["log.retention.ms"] == "1000", "the new retention")
-        monkeypatch.setattr(preflight, "_local_disks", lambda plan, wishes: ())
+        monkeypatch.setattr(preflight, "_local_disks", lambda plan, options: ())
         monkeypatch.setattr(steps, "bytes_to_copy", lambda targets, sizes: {2: 2**60})
         output = klamm(old, *go, status=1)
         assert "for log.retention.ms, broker 2 has 1000, and the old ones have -1" in output

@@ -37,7 +37,7 @@ def in_own_directory(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
-def options(*arguments):
+def parse_arguments(*arguments):
     parser = argparse.ArgumentParser()
     connecting.add_server_argument(parser)
     new_node_options.add_arguments(parser)
@@ -48,14 +48,16 @@ def options(*arguments):
 
 
 def connect(server, *arguments):
-    return connecting.open_client(connecting.parse_bootstrap(server), connecting.access_of(options(*arguments)), 10)
+    return connecting.open_client(
+        connecting.parse_bootstrap(server), connecting.access_of(parse_arguments(*arguments)), 10
+    )
 
 
 def designed(server, *arguments):
-    wishes = new_node_options.wishes_of(options(*arguments))
+    options = new_node_options.options_from(parse_arguments(*arguments))
     with connect(server, *arguments) as client:
         state = client.run(describe_cluster())
-        return new_nodes.design(client, state, [node.node_id for node in state.nodes], wishes), wishes
+        return new_nodes.design(client, state, [node.node_id for node in state.nodes], options), options
 
 
 def alter(cluster, broker, **changes):
@@ -76,12 +78,12 @@ def one(sentences, words):
 
 
 @contextmanager
-def running(design, wishes):
-    new_nodes.write(design, wishes)
-    nodes = new_nodes.read(wishes, design.cluster_id)
+def running(target, options):
+    new_nodes.write(target, options)
+    nodes = new_nodes.read(options, target.cluster_id)
     try:
         for node in nodes:
-            new_nodes.ensure_running(node, wishes, design.cluster_id)
+            new_nodes.ensure_running(node, options, target.cluster_id)
         yield nodes
     finally:
         for node in nodes:
@@ -120,13 +122,13 @@ def test_settings_in_effect_are_taken_over(tmp_path):
         missing, _ = designed(cluster.bootstrap_servers)
         one(missing.obstacles, "do not show the value of super.users: name the file of an old node with --old-config")
         (tmp_path / "old").write_text("num.partitions=9\nsuper.users=" + PEOPLE.replace("\\", "\\\\"), "utf-8")
-        design, wishes = designed(cluster.bootstrap_servers, "--old-config", "old", "--kafka-release", "4.2")
+        target, options = designed(cluster.bootstrap_servers, "--old-config", "old", "--kafka-release", "4.2")
         alter(cluster, "", log_segment_bytes="4000000")
         one(designed(cluster.bootstrap_servers)[0].obstacles, "broker 1 has its own dynamic log.segment.bytes")
-    assert design.obstacles == []
-    new_nodes.write(design, wishes)
-    (node,) = new_nodes.read(wishes, design.cluster_id)
-    assert node == design.nodes[0] and node.config.read_bytes().isascii()
+    assert target.obstacles == []
+    new_nodes.write(target, options)
+    (node,) = new_nodes.read(options, target.cluster_id)
+    assert node == target.nodes[0] and node.config.read_bytes().isascii()
     assert sys.platform == "win32" or node.config.stat().st_mode & 0o077 == 0
     left = ["metric.reporters", "zookeeper.connect", "max.decompressed.message.bytes"]
     expected = {name: text for name, text in settings.items() if name not in left}
@@ -135,7 +137,7 @@ def test_settings_in_effect_are_taken_over(tmp_path):
     assert "log.retention.bytes" not in node.settings
     for name in (*left, "leader.replication.throttled.rate"):
         assert name not in node.settings
-        one(design.notes, f"{name} stays behind")
+        one(target.notes, f"{name} stays behind")
 
 
 def test_internal_topics_count_as_they_are(tmp_path):
@@ -152,43 +154,43 @@ def test_internal_topics_count_as_they_are(tmp_path):
 
 
 def test_roles_addresses_and_replicas(plain):
-    design, wishes = designed(plain, "--brokers", "2", "--controllers", "1", "--override", "3:broker.rack=b")
-    assert [(node.node_id, node.roles) for node in design.nodes] == [
+    target, options = designed(plain, "--brokers", "2", "--controllers", "1", "--override", "3:broker.rack=b")
+    assert [(node.node_id, node.roles) for node in target.nodes] == [
         (2, ["broker"]),
         (3, ["broker"]),
         (4, ["controller"]),
     ]
-    assert [node.settings.get("broker.rack") for node in design.nodes] == [None, "b", None]
-    one(design.notes, "new topics still get one replica")
-    own = "{}:{}".format(*design.nodes[2].controller_listener[1:])
-    assert len({design.nodes[0].address, design.nodes[1].address, own, plain, *design.old_controllers}) == 5
-    new_nodes.write(design, wishes)
+    assert [node.settings.get("broker.rack") for node in target.nodes] == [None, "b", None]
+    one(target.notes, "new topics still get one replica")
+    own = "{}:{}".format(*target.nodes[2].controller_listener[1:])
+    assert len({target.nodes[0].address, target.nodes[1].address, own, plain, *target.old_controllers}) == 5
+    new_nodes.write(target, options)
 
     def servers():
-        return {node.settings["controller.quorum.bootstrap.servers"] for node in new_nodes.read(wishes, None)}
+        return {node.settings["controller.quorum.bootstrap.servers"] for node in new_nodes.read(options, None)}
 
-    assert servers() == {f"{own},{design.old_controllers[0]}"}
-    new_nodes.forget_old_controllers(design.nodes, wishes)
+    assert servers() == {f"{own},{target.old_controllers[0]}"}
+    new_nodes.forget_old_controllers(target.nodes, options)
     assert servers() == {own}
-    design, wishes = designed(plain, "--to=klamm", "--brokers=3", "--replication-factor=3", "--registry=9000")
-    settings = design.nodes[0].settings
+    target, options = designed(plain, "--to=klamm", "--brokers=3", "--replication-factor=3", "--registry=9000")
+    settings = target.nodes[0].settings
     assert (settings["default.replication.factor"], settings["transaction.state.log.min.isr"]) == ("3", "2")
-    assert [new_nodes.commands(node, wishes, "id")[1][-4:] for node in design.nodes] == ["9000", "9001", "9002"]
+    assert [new_nodes.commands(node, options, "id")[1][-4:] for node in target.nodes] == ["9000", "9001", "9002"]
 
 
 def test_brokers_that_differ():
     with Cluster(brokers=2) as cluster:
         alter(cluster, "2", log_retention_ms="5000", message_max_bytes="99999")
-        design, _ = designed(cluster.bootstrap_servers)
-        assert design.obstacles == [
+        target, _ = designed(cluster.bootstrap_servers)
+        assert target.obstacles == [
             "log.retention.ms differs between the brokers (the default on 1, 5000 on 2): choose one value with "
             "--override log.retention.ms=VALUE"
         ]
-        one(design.notes, "message.max.bytes differs")
-        assert [node.settings.get("message.max.bytes") for node in design.nodes] == [None, "99999"]
-        design, _ = designed(cluster.bootstrap_servers, "--override", "log.retention.ms=-1", "--brokers", "1")
-    assert design.obstacles == [] and design.nodes[0].settings["offsets.topic.replication.factor"] == "1"
-    one(design.notes, "lowered to 1, the number of new brokers: default.replication.factor")
+        one(target.notes, "message.max.bytes differs")
+        assert [node.settings.get("message.max.bytes") for node in target.nodes] == [None, "99999"]
+        target, _ = designed(cluster.bootstrap_servers, "--override", "log.retention.ms=-1", "--brokers", "1")
+    assert target.obstacles == [] and target.nodes[0].settings["offsets.topic.replication.factor"] == "1"
+    one(target.notes, "lowered to 1, the number of new brokers: default.replication.factor")
 
 
 @pytest.mark.parametrize(
@@ -214,28 +216,28 @@ def test_obstacles(plain, arguments, words):
 )  # fmt: skip
 def test_invalid_options(arguments):
     with pytest.raises(ValueError, match=r"--|release|missing"):
-        new_node_options.wishes_of(options(*arguments.split()))
+        new_node_options.options_from(parse_arguments(*arguments.split()))
 
 
 def test_only_its_own_folder_is_used(plain):
-    design, wishes = designed(plain)
-    wishes.directory.mkdir()
-    (wishes.directory / "mine").write_text("text")
+    target, options = designed(plain)
+    options.directory.mkdir()
+    (options.directory / "mine").write_text("text")
     with pytest.raises(ValueError, match="is not the folder of a hand-over"):
-        new_nodes.write(design, wishes)
-    (wishes.directory / "mine").unlink()
+        new_nodes.write(target, options)
+    (options.directory / "mine").unlink()
     with patch("klamm.handover.folder.write_private", side_effect=KeyboardInterrupt), pytest.raises(KeyboardInterrupt):
-        new_nodes.write(design, wishes)
-    assert new_nodes.read(wishes, design.cluster_id) == []
-    new_nodes.write(design, wishes)
+        new_nodes.write(target, options)
+    assert new_nodes.read(options, target.cluster_id) == []
+    new_nodes.write(target, options)
     with pytest.raises(ValueError, match="belongs to cluster"):
-        new_nodes.read(wishes, "other")
+        new_nodes.read(options, "other")
     for other in ("--brokers=2", "--override=num.partitions=2"):
         with pytest.raises(ValueError, match="differs from the nodes in"):
-            new_nodes.read(new_node_options.wishes_of(options(other)), design.cluster_id)
-    with open(design.nodes[0].config, "a") as file:
+            new_nodes.read(new_node_options.options_from(parse_arguments(other)), target.cluster_id)
+    with open(target.nodes[0].config, "a") as file:
         file.write("advertised.listeners=PLAINTEXT://edited:1\n")
-    assert new_nodes.read(wishes, design.cluster_id)[0].address == "edited:1"
+    assert new_nodes.read(options, target.cluster_id)[0].address == "edited:1"
 
 
 def test_nodes_that_would_be_refused(tmp_path):
@@ -250,8 +252,8 @@ def test_nodes_that_would_be_refused(tmp_path):
     for more, words in (("", "klamm opens none by itself"), (",CONTROLLER://127.0.0.1:0", "the ACLs would refuse")):
         (tmp_path / "old").write_text(own + more)
         with Cluster(config=dict(line.split("=", 1) for line in (own + more).splitlines())) as cluster:
-            design, _ = designed(cluster.bootstrap_servers, "--command-config=client", "--old-config=old")
-        assert len(design.obstacles) == 1 and words in design.obstacles[0]
+            target, _ = designed(cluster.bootstrap_servers, "--command-config=client", "--old-config=old")
+        assert len(target.obstacles) == 1 and words in target.obstacles[0]
 
 
 def test_several_controllers_must_be_super_users():
@@ -282,22 +284,23 @@ def test_kafka_checks_tokens_as_klamm_did(tmp_path):
             designed(cluster.bootstrap_servers, login)[0].obstacles,
             f"the value of {prefix}sasl.oauthbearer.expected.issuer",
         )
-        design, wishes = designed(cluster.bootstrap_servers, issuer, login)
-    assert design.obstacles == []
-    assert design.nodes[0].settings[f"{prefix}sasl.server.callback.handler.class"] == SIGNED_TOKENS[0]
+        target, options = designed(cluster.bootstrap_servers, issuer, login)
+    assert target.obstacles == []
+    assert target.nodes[0].settings[f"{prefix}sasl.server.callback.handler.class"] == SIGNED_TOKENS[0]
     assert (
-        f"allowed.urls={keys} -D{JAAS_FILE}={tmp_path / 'jaas'}" in new_nodes.commands(design.nodes[0], wishes, "id")[1]
+        f"allowed.urls={keys} -D{JAAS_FILE}={tmp_path / 'jaas'}"
+        in new_nodes.commands(target.nodes[0], options, "id")[1]
     )
 
 
 def test_a_node_is_started_once_and_names_its_failure(plain):
-    design, wishes = designed(plain, "--to", "klamm", "--start")
+    target, options = designed(plain, "--to", "klamm", "--start")
     with (
-        socket.create_server(("127.0.0.1", design.nodes[0].controller_listener[2])),
-        running(design, wishes) as (node,),
+        socket.create_server(("127.0.0.1", target.nodes[0].controller_listener[2])),
+        running(target, options) as (node,),
     ):
         pid = pid_of(node)
-        new_nodes.ensure_running(node, wishes, design.cluster_id)
+        new_nodes.ensure_running(node, options, target.cluster_id)
         assert pid_of(node) == pid
         assert "in use" in wait_until(lambda: new_nodes.failure(node), "the end of the node")
 
@@ -340,14 +343,14 @@ def test_a_single_node_is_found_again_after_a_kill(tmp_path, kinds):
             (tmp_path / "klamm-node.secret").write_text("that-of-another-cluster")
             refused, _ = designed(client.server, *access, "--secure-dir", ".")
             one(refused.obstacles, "name its folder with --secure-dir")
-        design, wishes = designed(client.server, *access, "--to", "klamm", "--start")
-        assert design.obstacles == []
-        with running(design, wishes) as (node,):
+        target, options = designed(client.server, *access, "--to", "klamm", "--start")
+        assert target.obstacles == []
+        with running(target, options) as (node,):
             await_broker(client, node)
             process.kill()
             process.wait()
             (tmp_path / "ready.json").unlink()
             with started(tmp_path, *start), connect(ready["bootstrap_servers"], *access) as again:
-                assert list(again.run(describe_quorum()).addresses.values()) == design.old_controllers
+                assert list(again.run(describe_quorum()).addresses.values()) == target.old_controllers
                 wait_until(lambda: again.run(describe_quorum()).observers, "a fetch of the new node")
             assert new_nodes.failure(node) is None

@@ -134,16 +134,16 @@ class NewNodes(Side):
         self.options += ["--port", str(self.port)]
         if engine == KAFKA:
             home = kafka_jars.jars(kafka_jars.KAFKA)[0].parent
-            self._wishes = HandOverOptions(engine, folder, is_local=True, installation=Installation.at(str(home)))
+            self._options = HandOverOptions(engine, folder, is_local=True, installation=Installation.at(str(home)))
             self.options += ["--kafka-home", str(home)]
             self.registries = []
         else:
-            self._wishes = HandOverOptions(engine, folder, is_local=True, registry_port=self.registry_port)
+            self._options = HandOverOptions(engine, folder, is_local=True, registry_port=self.registry_port)
             self.options += ["--registry", str(self.registry_port)]
         self.cluster_id = ""
 
     def nodes(self) -> list[NewNode]:
-        return new_nodes.read(self._wishes, None)
+        return new_nodes.read(self._options, None)
 
     def pids(self) -> dict[int, int]:
         """Of the nodes that run, by number."""
@@ -162,7 +162,7 @@ class NewNodes(Side):
 
     def revive(self) -> None:
         for node in self.nodes():
-            new_nodes.ensure_running(node, self._wishes, self.cluster_id)
+            new_nodes.ensure_running(node, self._options, self.cluster_id)
 
     def signal_all(self, number: int) -> None:
         for pid in self.pids().values():

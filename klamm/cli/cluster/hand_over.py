@@ -104,10 +104,12 @@ def run(args: argparse.Namespace) -> int:
 
     output, hand_over = _Output(is_json=args.json), None
     try:
-        access, wishes = access_of(args), new_node_options.wishes_of(args)
+        access, options = access_of(args), new_node_options.options_from(args)
         servers = [address_text(*server) for server in parse_bootstrap(args.bootstrap_server)]
-        hand_over = HandOver(connect, servers, wishes, time, output.waiting, rate=args.throttle, timeout_s=args.timeout)
-        return _hand_over(hand_over, wishes, args, output)
+        hand_over = HandOver(
+            connect, servers, options, time, output.waiting, rate=args.throttle, timeout_s=args.timeout
+        )
+        return _hand_over(hand_over, options, args, output)
     except Stopped as stopped:
         output.tell("stopped", [], reasons=stopped.reasons)
         for reason in stopped.reasons:
@@ -130,7 +132,7 @@ def run(args: argparse.Namespace) -> int:
             hand_over.close()
 
 
-def _hand_over(hand_over: HandOver, wishes: HandOverOptions, args: argparse.Namespace, output: _Output) -> int:
+def _hand_over(hand_over: HandOver, options: HandOverOptions, args: argparse.Namespace, output: _Output) -> int:
     from klamm.handover import messages, new_nodes
     from klamm.handover.steps import JOIN, LEAVE, STEPS
 
@@ -139,11 +141,11 @@ def _hand_over(hand_over: HandOver, wishes: HandOverOptions, args: argparse.Name
     plan = hand_over.plan
     if not plan.old and not obstacles:
         servers = messages.addresses(plan)
-        output.tell("done", messages.ending(plan, wishes, servers), bootstrap_servers=servers)
+        output.tell("done", messages.ending(plan, options, servers), bootstrap_servers=servers)
         return 0
-    lines = [*messages.overview(plan, wishes, args.throttle), *_listed("notes", plan.design.notes)]
+    lines = [*messages.overview(plan, options, args.throttle), *_listed("notes", plan.target.notes)]
     lines += _listed("in the way", obstacles) if obstacles else ["", "Nothing is in the way."]
-    facts = {"old": sorted(plan.old), "new": sorted(plan.staying), "notes": plan.design.notes, "obstacles": obstacles}
+    facts = {"old": sorted(plan.old), "new": sorted(plan.staying), "notes": plan.target.notes, "obstacles": obstacles}
     output.tell("end", lines, **facts)
     if obstacles or args.dry_run:
         return int(bool(obstacles))
@@ -154,16 +156,16 @@ def _hand_over(hand_over: HandOver, wishes: HandOverOptions, args: argparse.Name
         output.step, began_s = step, time.monotonic()
         output.tell("begin", ["", f"{step}:"])
         if step == JOIN:
-            if plan.design.nodes:
-                new_nodes.write(plan.design, wishes)
-            output.tell("files", messages.starting(plan, wishes), files=[str(node.config) for node in plan.nodes])
+            if plan.target.nodes:
+                new_nodes.write(plan.target, options)
+            output.tell("files", messages.starting(plan, options), files=[str(node.config) for node in plan.nodes])
         hand_over.run(step)
         took_s, servers = round(time.monotonic() - began_s, 1), ",".join(hand_over.addresses)
-        lines = messages.after_joining(plan, wishes, servers) if step == JOIN else []
+        lines = messages.after_joining(plan, options, servers) if step == JOIN else []
         output.tell("end", [*lines, f"  done in {took_s} s"], seconds=took_s, bootstrap_servers=servers)
         if step == args.until:
             return 0
-    output.tell("done", ["", *messages.ending(plan, wishes, servers)], bootstrap_servers=servers)
+    output.tell("done", ["", *messages.ending(plan, options, servers)], bootstrap_servers=servers)
     return 0
 
 

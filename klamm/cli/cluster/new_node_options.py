@@ -60,7 +60,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def wishes_of(args: argparse.Namespace) -> HandOverOptions:
+def options_from(args: argparse.Namespace) -> HandOverOptions:
     """Validate the parsed arguments and convert them to `HandOverOptions`. Raises ValueError or OSError."""
     from klamm.cli.client_access import read_settings
     from klamm.engine.installation import Installation
